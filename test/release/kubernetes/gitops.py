@@ -159,6 +159,11 @@ def lose_two_volumes(m: Reconciled) -> None:
     m.expect_reads()
 
 
+def lose_them_again(m: Reconciled) -> None:
+    """A member refuses to force a second time, unless it has started without the flag since."""
+    lose_two_volumes(m)
+
+
 def back_up_to_s3(m: Reconciled) -> None:
     m.saved = m.pause()
     m.file = back_up(m)
@@ -218,8 +223,8 @@ def gitops(folder: str) -> None:
     for name in ("weed", "rclone"):
         s3_program(name)
     follow(Reconciled(one_node(folder), Page("kubernetes")), serve_s3, install_with_a_typo,
-           roll_under_a_lock, lose_a_volume, lose_two_volumes, back_up_to_s3, restore_in_place,
-           restore_into_another_namespace, come_from_upstream)
+           roll_under_a_lock, lose_a_volume, lose_two_volumes, lose_them_again, back_up_to_s3,
+           restore_in_place, restore_into_another_namespace, come_from_upstream)
 
 
 def add(tap: Tap) -> None:
