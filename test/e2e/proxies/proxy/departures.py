@@ -172,12 +172,11 @@ def a_watch_that_the_member_refuses_is_refused(folder):
     expect_in("permission denied", watch.next().reason)
 
 
-def a_watch_is_canceled_if_the_member_refuses_its_past(folder):
+def a_stream_ends_if_the_member_refuses_the_past_of_its_watch(folder):
     _, barrier, watch, _ = watch_that_will_be_refused(folder, nth=3, start=1)
     barrier.opened.set()
-    created, canceled = watch.next(), watch.next()
-    expect((created.canceled, canceled.canceled), (False, True))
-    expect_in("permission denied", canceled.reason)
+    expect(watch.next().canceled, False)
+    expect(watch.end(), (14, "grpc-proxy: access has changed; authenticate and watch again"))
 
 
 def a_compaction_cancels_only_the_watchers_that_need_its_revisions(folder):
@@ -254,7 +253,7 @@ LONG = [a_fetch_without_a_response_times_out, a_health_check_ends_when_its_watch
         a_refused_watch_of_the_leasing_keys_ends_the_session,
         a_keep_alive_stream_that_requires_a_leader_survives_restarts,
         calls_that_are_cancelled_at_once_all_end_at_the_member,
-        a_watch_is_canceled_if_the_member_refuses_its_past,
+        a_stream_ends_if_the_member_refuses_the_past_of_its_watch,
         a_compaction_cancels_only_the_watchers_that_need_its_revisions,
         keys_that_were_given_up_are_forgotten, a_session_that_has_expired_meanwhile_is_replaced,
         refused_writes_of_the_proxy_end_their_calls]
