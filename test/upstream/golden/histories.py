@@ -137,7 +137,8 @@ def await_revision(members, revision):
 def cluster3(new, save):
     """n1 leads in term 2, and takes its last snapshot at index 44."""
     members = [new(*SNAPSHOTS, LAX, f"--election-timeout={timeout_ms}",
-                   "--initial-election-tick-advance=false", name=name)
+                   "--initial-election-tick-advance=false", "--initial-cluster-token=golden3",
+                   name=name)
                for name, timeout_ms in (("n1", 3000), ("n2", 50000), ("n3", 50000))]
     for m in members:
         m.flags += ("--initial-cluster", ",".join(f"{o.name}={o.peer_url}" for o in members))
