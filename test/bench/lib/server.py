@@ -149,7 +149,7 @@ class Server(Member):
         command = [tool(program), *options.split(), "--port", str(self.port), "--pid", str(self.pid)]
         for key, value in more.items():
             command += ["--" + key.replace("_", "-"), str(value)]
-        return Job(command)
+        return Job(command, self.load_env)
 
     def load(self, options, count, **more):
         job = self.begin("load", options, count=count, **more)
