@@ -194,7 +194,9 @@ void watch_shard_hold(struct watch_shard *s, bool held);
  * may list the rows that will be read next, allow none until it has fetched them, and then allow as
  * many as it has fetched. Or it allows WATCH_PREV_ANY, as at the beginning. After a call with 0, a
  * group that waits for previous values does not count as work. Each reader has its own allowance,
- * so that none waits for the rows of another. The list continues with later revisions. */
+ * so that none waits for the rows of another. The list continues with later revisions.
+ * It lacks rows that only the paused group's pin keeps from a compaction. So if it is empty while
+ * `is_cold` holds, the caller must allow a number of rows, which are then read without a test. */
 #define WATCH_PREV_ANY SIZE_MAX
 enum { WATCH_LIVE_LANES = 8, WATCH_LANES = WATCH_LIVE_LANES + 4 }; /* the rest are for sweeps */
 enum watch_reader {

@@ -370,7 +370,8 @@ static bool fetch(struct model *m, size_t shard)
         size_t *count = &m->fetching[shard][r];
         if (watch_shard_wants_prev(s, r)) {
             *count = watch_shard_prev_rows(s, r, rows, pick(m, 5));
-            watch_shard_allow_prev(s, r, *count > 0 ? 0 : WATCH_PREV_ANY);
+            const size_t unlisted = m->cold_one_in == 1 ? 1 : WATCH_PREV_ANY;
+            watch_shard_allow_prev(s, r, *count > 0 ? 0 : unlisted);
         }
         any |= *count > 0;
         if (*count == 0 || pick(m, 4) != 0) continue;
