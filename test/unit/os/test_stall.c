@@ -3,6 +3,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <time.h>
 
 #include <cmocka.h>
 
@@ -38,11 +39,23 @@ static void a_thread_that_waits_is_a_stall_unless_it_is_excused(void **state)
         assert_int_equal(stall_look(&mark), 0);
 }
 
+/* On a virtual machine, a thread's clock may stand still for a moment of work. */
+static void work_measurably(void)
+{
+    struct timespec before, now;
+    assert_int_equal(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &before), 0);
+    do {
+        assert_int_equal(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now), 0);
+    } while (now.tv_sec == before.tv_sec && now.tv_nsec == before.tv_nsec);
+}
+
 static void a_thread_that_works_is_no_stall(void **state)
 {
     stall_enter(&mark);
-    for (int i = 0; i < 1000; i++)
+    for (int i = 0; i < 1000; i++) {
+        work_measurably();
         assert_int_equal(stall_look(&mark), 0);
+    }
     stall_leave(&mark);
 }
 
