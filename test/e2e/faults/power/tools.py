@@ -130,7 +130,7 @@ def installs(folder, kind):
         scene.expect_all_keys()
     scene = Scene(folder, kind)
     command = "utl snapshot install FOLDER/all/source --name=source --data-dir=DATA"
-    scene.run("utl snapshot restore LATE --all --output-dir=FOLDER/all "
+    scene.run("utl snapshot restore LATE --bump-revision=0 --all --output-dir=FOLDER/all "
               "--initial-cluster=source=http://127.0.0.1:2380")
     with scene.crashing(command, check):
         scene.member.start().ctl("put", "old", "1")
