@@ -36,6 +36,10 @@ class Site:
         self.ask("auth/user/add", name="root", password="secret")
         self.ask("auth/role/add", name="root")
         self.ask("auth/user/grant", user="root", role="root")
+        self.streams_ended = 0
+        self.begin_watchers()
+
+    def begin_watchers(self) -> None:
         self.watchers = [Job([tool("watch"), "--port", str(member.port), "--watchers", "100",
                               "--conns", "20", "--keys", str(WATCHED_KEYS), "--prefix", "w",
                               "--timeout", str(10**7)]).ready() for member in self.cluster]
@@ -47,8 +51,10 @@ class Site:
             self.highest_mib = max(self.highest_mib, *self.memory())
 
     def end_watchers(self):
-        """Returns how many of their streams the members have ended."""
-        return sum(job.finish()["streams_ended"] for job in self.watchers)
+        """Returns how many of their streams the members have ended, of all that there were."""
+        self.streams_ended += sum(job.finish()["streams_ended"] for job in self.watchers)
+        self.watchers = []
+        return self.streams_ended
 
     def restart(self):
         for member in self.cluster:
@@ -130,9 +136,14 @@ def leases(site):
 
 
 def logins(site):
+    """Authentication would end the anonymous watchers that stay, so they pause for it."""
+    site.end_watchers()
     site.ask("auth/enable")
     site.send("Auth/Authenticate", [message((1, "root"), (2, "secret"))], count=site.scaled(20))
     site.ask("auth/disable", site.ask("auth/authenticate", name="root", password="secret")["token"])
+    for member in site.cluster:
+        member.ctl("get", "k")  # it has then applied that change
+    site.begin_watchers()
 
 
 def compaction(site):
