@@ -25,12 +25,13 @@ NEW_VALUES = ("useGlobal", "auth", "podLabels", "extraVolumes", "extraVolumeMoun
 HELM = "4.2.0"
 DOWNLOAD_S = 600
 # Debian packages neither Helm nor a client of conda-forge. PyPI has the conda project's own.
-INSTALL_HELM = f"""import asyncio, rattler
+INSTALL_HELM = f"""import asyncio, os, rattler
 async def install():
     gateway = rattler.Gateway(cache_dir="index")
     records = await rattler.solve(["conda-forge"], ["kubernetes-helm =={HELM}"], gateway=gateway)
     await rattler.install(records, "root", cache_dir="packages", show_progress=False)
 asyncio.run(install())
+os._exit(0)  # rattler's threads can crash an orderly exit
 """
 
 
