@@ -10,25 +10,21 @@ RESTORE = "Restoring a cluster"
 PAGES = ("running", "kubernetes", "kubeadm", "security", "backup", "recovery", "monitoring",
          "troubleshooting", "upgrading", "concepts", "sizing", "trial",
          *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
-                                            "messages", "older-releases", "resources", "settings")))
-
+                                            "messages", "offline-tools", "older-releases", "resources",
+                                            "settings")))
 
 def text_of(name):
     return read(f"{ROOT}/doc/{name}.md")
 
-
 def matches(expected, seen):
     return re.fullmatch(".*".join(map(re.escape, expected.split("..."))), seen, re.S) is not None
-
 
 def unattended_settings():
     return re.search(r"## Unattended operation\n.*?```ini\n(.*?)```", text_of("running"), re.S)[1]
 
-
 def checked(block):
     """A failure inside a chain of && does not end a script."""
     return f"{{\n{block}}} || exit 1\n"
-
 
 class Page:
     """Hands out the blocks of a page by their heading. As a context, it requires that all were."""
@@ -69,7 +65,6 @@ class Page:
                 for number in range(len(blocks)) if (heading, number) not in self.taken]
         if kind is None:
             expect(left, [], f"blocks of doc/{self.name}.md that no case in test/release runs")
-
 
 def restore_steps(backs_up=True):
     """Returns a cluster's restore for one terminal: the reference's script does steps 2 to 4."""
