@@ -27,7 +27,7 @@ static int show(struct cli_rows *rows, const struct backup_entry *e)
 {
     const struct backup_manifest *m = &e->manifest;
     const bool described = e->state != BACKUP_UNDESCRIBED;
-    const struct backup_time_text time = backup_time_text(m->taken.time_ms);
+    const struct rfc3339_text time = backup_time_text(m->taken.time_ms);
     const int64_t numbers[COLUMNS] = {[REVISION] = m->content.revision,
                                       [INDEX] = m->content.index,
                                       [KEYS] = m->content.keys,

@@ -89,7 +89,7 @@ static const char *doubt_of(enum backup_verdict verdict)
 void restore_time_report(const struct restore_source *s, uint64_t index)
 {
     const struct backup_cut *cut = &s->cut;
-    const struct backup_time_text complete = backup_time_text(cut->complete_ms);
+    const struct rfc3339_text complete = backup_time_text(cut->complete_ms);
     const char *doubt = doubt_of(cut->verdict);
     struct cli_out *out = &s->u->err;
     cli_printf(out, "note: by the archiver's clock, index %" PRIu64 " has no write after %s, and ",

@@ -2,21 +2,19 @@
 #include "audit/audit.h"
 
 #include <stdatomic.h>
-#include <stdio.h>
-#include <time.h>
 
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/secret.h"
 #include "os/heap.h"
 #include "os/log_queue.h"
+#include "os/rfc3339.h"
 #include "pb/describe.h"
 
 enum {
     USER_BYTES_MAX = 256,
     REQUEST_BYTES_MAX = 4096,
-    LINE_BYTES_MAX = 256 * 1024, /* above what the limits of the fields allow */
-    NS_PER_S = 1000000000
+    LINE_BYTES_MAX = 256 * 1024 /* above what the limits of the fields allow */
 };
 
 struct audit {
@@ -26,18 +24,6 @@ struct audit {
     struct log_queue *queue;
     _Atomic uint64_t unmade; /* lines that never reached the queue */
 };
-
-static void put_time(const struct audit *a, struct json_writer *w)
-{
-    int64_t wall_ns = a->clock->wall_ns(a->clock->arg);
-    time_t seconds = (time_t)(wall_ns / NS_PER_S);
-    struct tm parts;
-    char date[24] = "";
-    char text[48];
-    if (gmtime_r(&seconds, &parts) != NULL) (void)strftime(date, sizeof date, "%FT%T", &parts);
-    (void)snprintf(text, sizeof text, "%s.%06dZ", date, (int)(wall_ns % NS_PER_S / 1000));
-    json_put_str(w, "time", text);
-}
 
 static void put_request(const struct audit_record *r, struct json_writer *w)
 {
@@ -57,7 +43,8 @@ static void put_fields(const struct audit *a, const struct audit_record *r, stru
                                            [AUDIT_FAILED] = "failed",
                                            [AUDIT_UNKNOWN] = "unknown"};
     size_t user_len = r->user.len < USER_BYTES_MAX ? r->user.len : USER_BYTES_MAX;
-    put_time(a, w);
+    const int64_t now_us = a->clock->wall_ns(a->clock->arg) / 1000;
+    json_put_str(w, "time", rfc3339_text(now_us, RFC3339_US).text);
     json_put_text(w, "user", bytes_of(r->user.data, user_len));
     json_put_str(w, "address", r->address != NULL ? r->address : "self");
     json_put_str(w, "method", r->method);

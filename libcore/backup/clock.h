@@ -4,11 +4,7 @@
 
 #include <stdint.h>
 
-#include "base/bytes.h"
-
-struct backup_time_text {
-    char text[48];
-};
+#include "os/rfc3339.h"
 
 int64_t backup_time_now_ms(void);
 
@@ -16,10 +12,9 @@ int64_t backup_time_now_ms(void);
 int64_t backup_time_modified_ms(const char *path);
 
 /* Returns the time in UTC, as 2026-03-01T12:30:00.250Z. */
-struct backup_time_text backup_time_text(int64_t ms);
+struct rfc3339_text backup_time_text(int64_t ms);
 
-/* Reads a date and time from 1970 on, with T or a space between them, an optional fraction, and Z
- * or an offset. Errors: E_INVAL. */
+/* As rfc3339_parse(), for times from 1970 on. Errors: E_INVAL. */
 int backup_time_parse(struct bytes text, int64_t *out_ms);
 
 #endif

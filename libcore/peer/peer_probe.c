@@ -1,9 +1,9 @@
 /* The prober: measures the round trip to each peer, estimates its clock, and warns when that
  * differs. */
 #include <stdio.h>
-#include <time.h>
 
 #include "os/clock.h"
+#include "os/rfc3339.h"
 #include "peer/peer_int.h"
 
 enum { PROBE_INTERVAL_MS = 4000 };
@@ -12,40 +12,28 @@ enum { PROBE_INTERVAL_MS = 4000 };
 #define LOG_INTERVAL_NS (30ULL * SECOND_NS)
 #define PROBER          "ROUND_TRIPPER_RAFT_MESSAGE"
 #define NOW_KEY         "\"Now\":\""
-#define TIME_FORMAT     "%Y-%m-%dT%H:%M:%S"
 
 const struct histogram_scale peer__round_trip_scale = {
     .count = 16, .first = 100000, .unit = SECOND_NS};
 
 struct bytes peer__probe_body(char out[PEER_PROBE_BYTES_MAX])
 {
-    int64_t now_ns = os_clock.wall_ns(os_clock.arg);
-    time_t seconds = (time_t)(now_ns / SECOND_NS);
-    struct tm tm;
-    char text[32] = "";
-    if (gmtime_r(&seconds, &tm) != NULL) (void)strftime(text, sizeof text, TIME_FORMAT, &tm);
-    (void)snprintf(out, PEER_PROBE_BYTES_MAX, "{\"OK\":true," NOW_KEY "%s.%09dZ\"}\n", text,
-                   (int)(now_ns % SECOND_NS));
+    (void)snprintf(out, PEER_PROBE_BYTES_MAX, "{\"OK\":true," NOW_KEY "%s\"}\n",
+                   rfc3339_text(os_clock.wall_ns(os_clock.arg), RFC3339_NS).text);
     return bytes_str(out);
 }
 
 bool peer__probe_time_ms(struct bytes body, int64_t *out_ms)
 {
     char text[2 * PEER_PROBE_BYTES_MAX] = "";
+    struct timespec now;
     if (body.len == 0 || body.len >= sizeof text) return false;
     memcpy(text, body.data, body.len);
     const char *at = strstr(text, NOW_KEY);
-    struct tm tm = {0};
-    if (at != NULL) at = strptime(at + strlen(NOW_KEY), TIME_FORMAT, &tm);
     if (at == NULL) return false;
-    int64_t ms = 0;
-    if (*at == '.') at++;
-    for (int64_t scale = 100; *at >= '0' && *at <= '9'; at++, scale /= 10) {
-        ms += (*at - '0') * scale;
-    }
-    struct tm zone = {0};
-    if (strptime(at, "%z", &zone) == NULL) return false;
-    *out_ms = ((int64_t)timegm(&tm) - zone.tm_gmtoff) * 1000 + ms;
+    at += strlen(NOW_KEY);
+    if (rfc3339_parse(bytes_of(at, strcspn(at, "\"")), &now) < 0) return false;
+    *out_ms = (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
     return true;
 }
 

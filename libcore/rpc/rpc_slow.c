@@ -10,10 +10,10 @@
  *
  * The request is told as text, without values; it comes from wherever the call still has it. */
 #include <stdio.h>
-#include <time.h>
 
 #include "base/err.h"
 #include "base/text.h"
+#include "os/rfc3339.h"
 #include "pb/describe.h"
 #include "pb/pack.h"
 #include "rpc/rpc_range_int.h"
@@ -24,11 +24,9 @@ enum {
     TRACE_NS = 100 * 1000 * 1000,
     LINES_PER_SECOND = 100,
     STEPS_MAX = 2,
-    TIME_BYTES = 40,
     RAFT_HEADER = 100, /* fields of InternalRaftRequest */
     TXN_SUCCESS = 2,   /* fields of TxnRequest */
-    TXN_FAILURE = 3,
-    NS_PER_S = 1000000000
+    TXN_FAILURE = 3
 };
 
 /* What a line needs to know of the request. */
@@ -169,14 +167,9 @@ static const char *text_of(const struct about *a)
 /* --- the lines -------------------------------------------------------------------------------------- */
 
 /* As the log shows its own times, in UTC. */
-static void time_text(int64_t wall_ns, char out[TIME_BYTES])
+static struct rfc3339_text time_text(int64_t wall_ns)
 {
-    time_t seconds = (time_t)(wall_ns / NS_PER_S);
-    struct tm tm;
-    char date[24] = "";
-    if (gmtime_r(&seconds, &tm) != NULL)
-        (void)strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%S", &tm);
-    snprintf(out, TIME_BYTES, "%s.%06dZ", date, (int)(wall_ns % NS_PER_S / 1000));
+    return rfc3339_text(wall_ns / 1000, RFC3339_US);
 }
 
 static int64_t wall_ns(const struct rpc_call *c)
@@ -199,12 +192,11 @@ static void say_stats(struct rpc_call *c, const struct about *a, int64_t took_ns
 {
     const struct rpc_member *m = c->t->member;
     const char *remote = a->caller.remote[0] != '\0' ? a->caller.remote : "No remote client info.";
-    char start[TIME_BYTES];
     char method[128];
-    time_text(wall_ns(c) - took_ns, start);
+    const struct rfc3339_text start = time_text(wall_ns(c) - took_ns);
     snprintf(method, sizeof method, "/%s/%s", c->method->service, c->method->name);
     LOG(m->log, log_enabled(m->log, LOG_DEBUG) ? LOG_DEBUG : LOG_WARN, "request stats",
-        LOGF_STR("start time", start), LOGF_DURATION("time spent", took_ns),
+        LOGF_STR("start time", start.text), LOGF_DURATION("time spent", took_ns),
         LOGF_STR("remote", remote), LOGF_STR("response type", method),
         LOGF_INT("request count", a->count), LOGF_INT("request size", a->bytes),
         LOGF_INT("response count", a->answer_count), LOGF_INT("response size", a->answer_bytes),
@@ -260,14 +252,11 @@ static int put_steps(const struct rpc_call *c, int64_t took_ns, struct buf *out,
 static void say_trace(struct rpc_call *c, const struct about *a, int64_t took_ns)
 {
     const struct rpc_member *m = c->t->member;
-    char start[TIME_BYTES];
-    char end[TIME_BYTES];
     int count = 0;
     struct buf steps;
     buf_init(&steps, c->t->alloc, BUFFER_BYTES_MAX);
     int64_t end_ns = wall_ns(c);
-    time_text(end_ns - took_ns, start);
-    time_text(end_ns, end);
+    const struct rfc3339_text start = time_text(end_ns - took_ns), end = time_text(end_ns);
     int rc = buf_put_u8(&steps, '[');
     if (rc == 0) rc = put_steps(c, took_ns, &steps, &count);
     if (rc == 0) rc = buf_put(&steps, "]", 2);
@@ -275,10 +264,10 @@ static void say_trace(struct rpc_call *c, const struct about *a, int64_t took_ns
         uint64_t id = (uint64_t)c->timed.start_ns & INT32_MAX; /* only tells lines apart */
         LOG(m->log, LOG_INFO, "trace", LOGF_UINT("trace_id", id),
             LOGF_STR("operation", a->operation), LOGF_STR("detail", text_of(a)),
-            LOGF_DURATION("duration", took_ns), LOGF_STR("start", start), LOGF_STR("end", end),
-            LOGF_JSON("steps", (const char *)steps.data), LOGF_INT("step_count", count),
-            LOGF_STR("user-name", a->caller.user), LOGF_STR("remote", a->caller.remote),
-            suppressed(&m->slow_lines->trace));
+            LOGF_DURATION("duration", took_ns), LOGF_STR("start", start.text),
+            LOGF_STR("end", end.text), LOGF_JSON("steps", (const char *)steps.data),
+            LOGF_INT("step_count", count), LOGF_STR("user-name", a->caller.user),
+            LOGF_STR("remote", a->caller.remote), suppressed(&m->slow_lines->trace));
     }
     buf_deinit(&steps);
 }

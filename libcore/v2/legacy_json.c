@@ -2,15 +2,12 @@
  *
  * Go writes the fields of a node in a fixed order, with "Children" last. So a node is complete at
  * that key, before its children, and the reader needs no stack. */
-#include <time.h>
-
 #include "base/err.h"
 #include "base/json.h"
+#include "os/rfc3339.h"
 #include "v2/legacy_store.h"
 
 #define NS_PER_S INT64_C(1000000000)
-
-enum { TIME_BYTES_MAX = 64 };
 
 struct loader {
     struct v2_store *store;
@@ -24,23 +21,12 @@ struct loader {
 /* Parses a time of RFC 3339. Go's zero time, the year 1, becomes 0. */
 static int parse_time(struct bytes token, int64_t *out_ns)
 {
-    char text[TIME_BYTES_MAX] = "";
-    struct tm parts = {.tm_sec = 0};
-    struct tm zone = {.tm_sec = 0};
-    int64_t ns = 0;
-    if (token.len == 0 || token.len >= sizeof text) return E_CORRUPT;
-    memcpy(text, token.data, token.len);
-    const char *at = strptime(text, "%Y-%m-%dT%H:%M:%S", &parts);
-    if (at == NULL) return E_CORRUPT;
-    at += *at == '.';
-    for (int64_t unit = NS_PER_S / 10; *at >= '0' && *at <= '9'; unit /= 10)
-        ns += unit * (*at++ - '0');
-    if (strptime(at, "%z", &zone) == NULL) return E_CORRUPT;
-    int64_t seconds = timegm(&parts) - zone.tm_gmtoff;
-    if (seconds >= INT64_MAX / NS_PER_S) {
+    struct timespec time;
+    if (rfc3339_parse(token, &time) < 0) return E_CORRUPT;
+    if (time.tv_sec >= INT64_MAX / NS_PER_S) {
         *out_ns = INT64_MAX;
     } else {
-        *out_ns = seconds <= 0 ? 0 : seconds * NS_PER_S + ns;
+        *out_ns = time.tv_sec <= 0 ? 0 : time.tv_sec * NS_PER_S + time.tv_nsec;
     }
     return 0;
 }

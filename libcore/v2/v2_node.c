@@ -1,7 +1,5 @@
 /* Nodes and events: from rows to JSON. */
-#include <stdio.h>
-#include <time.h>
-
+#include "os/rfc3339.h"
 #include "v2/v2_int.h"
 
 static const char *const ACTIONS[V2_ACTIONS] = {
@@ -28,11 +26,9 @@ struct v2_node v2__node(struct bytes path, const Mvccpb__KeyValue *kv)
 
 void v2__put_time(struct json_writer *w, const char *name, int64_t ns)
 {
-    char text[sizeof "2006-01-02T15:04:05.999999999Z"];
-    const time_t seconds = (time_t)(ns / V2_NS_PER_S);
-    struct tm parts;
-    size_t len = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &parts));
-    len += (size_t)snprintf(text + len, sizeof text - len, ".%09d", (int)(ns % V2_NS_PER_S));
+    struct rfc3339_text time = rfc3339_text(ns, RFC3339_NS);
+    char *text = time.text;
+    size_t len = strlen(text) - 1; /* without the Z */
     while (text[len - 1] == '0')
         len--;
     if (text[len - 1] == '.') len--;
