@@ -11,6 +11,8 @@
  * behind the failure branch; a log of actions does that. A level's own deletions come first, then
  * its nested txns, then its own puts. Rejected: sets merged level by level as upstream does, which
  * is quadratic for a request of many small nested txns. */
+#include <stdlib.h>
+
 #include "apply/apply_int.h"
 #include "apply/check_int.h"
 
@@ -91,35 +93,14 @@ static void collect_key(struct overlap *o, const Etcdserverpb__RequestOp *op)
 
 /* ---- ranks ----------------------------------------------------------------------------------- */
 
-static void sift_down(struct bytes *keys, size_t i, size_t n)
+static int by_key(const void *a, const void *b)
 {
-    for (size_t c = 2 * i + 1; c < n; c = 2 * i + 1) {
-        if (c + 1 < n && bytes_cmp(keys[c], keys[c + 1]) < 0) c++;
-        if (bytes_cmp(keys[i], keys[c]) >= 0) return;
-        struct bytes t = keys[i];
-        keys[i] = keys[c];
-        keys[c] = t;
-        i = c;
-    }
-}
-
-/* Heap sort: qsort() may allocate. */
-static void sort_in_place(struct bytes *keys, size_t n)
-{
-    for (size_t i = n / 2; i-- > 0;) {
-        sift_down(keys, i, n);
-    }
-    for (size_t end = n; end-- > 1;) {
-        struct bytes t = keys[0];
-        keys[0] = keys[end];
-        keys[end] = t;
-        sift_down(keys, 0, end);
-    }
+    return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
 static void keys_sort(struct overlap *o)
 {
-    sort_in_place(o->keys, o->key_count);
+    if (o->key_count > 1) qsort(o->keys, o->key_count, sizeof *o->keys, by_key);
     size_t n = 0;
     for (size_t i = 0; i < o->key_count; i++) {
         if (n == 0 || !bytes_eq(o->keys[n - 1], o->keys[i])) o->keys[n++] = o->keys[i];

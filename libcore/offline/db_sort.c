@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/heap.h"
 
 enum {
     LENGTH_BYTES = 4,
@@ -29,7 +30,8 @@ struct place {
 };
 
 struct run {
-    uint64_t at, end; /* in the file: of what is not in the window yet */
+    struct heap_item item; /* first */
+    uint64_t at, end;      /* in the file: of what is not in the window yet */
     struct buf window;
     size_t used; /* of the window */
     struct bytes record;
@@ -50,9 +52,8 @@ struct offline_sort {
     struct buf overflow; /* continues the file, once that has taken no more */
     uint64_t run_at[OFFLINE_SORT_RUNS_MAX + 1];
     size_t run_count;
-    struct run *runs; /* while merging */
-    uint32_t *heap;   /* of runs, the least first */
-    size_t heap_count;
+    struct run *runs;   /* while merging */
+    struct heap heap;   /* of runs, the least first */
     struct buf current; /* the record given last, which its run's window may lose */
     uint64_t count;
     bool ended;
@@ -88,7 +89,7 @@ static void merge_end(struct offline_sort *s)
     for (size_t i = 0; s->runs != NULL && i < s->run_count; i++)
         buf_deinit(&s->runs[i].window);
     alloc_free(a, s->runs, s->run_count * sizeof *s->runs);
-    alloc_free(a, s->heap, s->run_count * sizeof *s->heap);
+    heap_deinit(&s->heap);
 }
 
 void offline_sort_free(struct offline_sort *s)
@@ -406,25 +407,11 @@ static int advance(struct offline_sort *s, struct run *r)
     return 0;
 }
 
-static bool run_before(const struct offline_sort *s, uint32_t a, uint32_t b)
+static bool run_before(const struct heap_item *a, const struct heap_item *b)
 {
-    const struct run *x = &s->runs[a], *y = &s->runs[b];
+    const struct run *x = (const struct run *)a, *y = (const struct run *)b;
     if (x->head != y->head) return x->head < y->head;
     return bytes_cmp(x->record, y->record) < 0;
-}
-
-static void sift_down(struct offline_sort *s, size_t at)
-{
-    uint32_t x = s->heap[at];
-    for (;;) {
-        size_t child = 2 * at + 1;
-        if (child >= s->heap_count) break;
-        if (child + 1 < s->heap_count && run_before(s, s->heap[child + 1], s->heap[child])) child++;
-        if (!run_before(s, s->heap[child], x)) break;
-        s->heap[at] = s->heap[child];
-        at = child;
-    }
-    s->heap[at] = x;
 }
 
 static int merge_begin(struct offline_sort *s)
@@ -433,8 +420,8 @@ static int merge_begin(struct offline_sort *s)
     alloc_free(a, s->block, s->block_bytes);
     s->block = NULL;
     s->runs = alloc_zero(a, s->run_count * sizeof *s->runs);
-    s->heap = alloc_zero(a, s->run_count * sizeof *s->heap);
-    if (s->runs == NULL || s->heap == NULL) return E_NOMEM;
+    heap_init(&s->heap, a, run_before);
+    if (s->runs == NULL) return E_NOMEM;
     for (size_t i = 0; i < s->run_count; i++)
         buf_init(&s->runs[i].window, a, (size_t)2 * OFFLINE_SORT_RECORD_BYTES_MAX);
     for (size_t i = 0; i < s->run_count; i++) {
@@ -442,11 +429,9 @@ static int merge_begin(struct offline_sort *s)
         r->at = s->run_at[i];
         r->end = s->run_at[i + 1];
         int rc = advance(s, r);
+        if (rc == 0) rc = heap_push(&s->heap, &r->item);
         if (rc < 0) return rc == E_NOTFOUND ? E_IO : rc;
-        s->heap[s->heap_count++] = (uint32_t)i;
     }
-    for (size_t i = s->heap_count / 2; i-- > 0;)
-        sift_down(s, i);
     return 0;
 }
 
@@ -463,17 +448,13 @@ int offline_sort_end(struct offline_sort *s, struct errmsg *em)
 
 static int next_merged(struct offline_sort *s, struct bytes *record, struct errmsg *em)
 {
-    if (s->heap_count == 0) return E_NOTFOUND;
-    struct run *r = &s->runs[s->heap[0]];
+    struct run *r = (struct run *)heap_first(&s->heap);
+    if (r == NULL) return E_NOTFOUND;
     buf_reset(&s->current);
     int rc = buf_put_bytes(&s->current, r->record);
     if (rc == 0) rc = advance(s, r);
-    if (rc == E_NOTFOUND) {
-        s->heap[0] = s->heap[--s->heap_count];
-        rc = 0;
-    }
-    if (rc < 0) return disk_failed(temp_dir(s), rc, em);
-    if (s->heap_count > 0) sift_down(s, 0);
+    if (rc < 0 && rc != E_NOTFOUND) return disk_failed(temp_dir(s), rc, em);
+    (rc == 0 ? heap_update : heap_remove)(&s->heap, &r->item);
     *record = buf_bytes(&s->current);
     return 0;
 }
