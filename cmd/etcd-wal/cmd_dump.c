@@ -1,4 +1,5 @@
 /* The dump, with flags of ours or those of etcd-dump-logs. */
+#include <getopt.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -180,19 +181,19 @@ static int bad_flag(struct wal_tool *tool, const char *why, const char *what)
     return DUMP_LOGS_USAGE;
 }
 
-/* The place of a flag's value by its name without dashes; NULL: there is no such flag. */
-static const char **old_flag(struct old_flags *f, const char *name, size_t len)
-{
-    const struct {
-        const char *name;
-        const char **at;
-    } rows[] = {{"start-snap", &f->start_snap},   {"wal-dir", &f->wal_dir},
-                {"start-index", &f->start_index}, {"end-index", &f->end_index},
-                {"entry-type", &f->entry_type},   {"stream-decoder", &f->decoder}};
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
-        if (bytes_eq(bytes_of(name, len), bytes_str(rows[i].name))) return rows[i].at;
-    return NULL;
-}
+enum { START_SNAP, WAL_DIR, START_INDEX, END_INDEX, ENTRY_TYPE, DECODER, RAW, HELP, SHORT_HELP };
+
+/* Each row stands at the index that is its value. */
+static const struct option OPTIONS[] = {{"start-snap", required_argument, NULL, START_SNAP},
+                                        {"wal-dir", required_argument, NULL, WAL_DIR},
+                                        {"start-index", required_argument, NULL, START_INDEX},
+                                        {"end-index", required_argument, NULL, END_INDEX},
+                                        {"entry-type", required_argument, NULL, ENTRY_TYPE},
+                                        {"stream-decoder", required_argument, NULL, DECODER},
+                                        {"raw", optional_argument, NULL, RAW},
+                                        {"help", optional_argument, NULL, HELP},
+                                        {"h", optional_argument, NULL, SHORT_HELP},
+                                        {NULL, 0, NULL, 0}};
 
 static int old_raw(struct wal_tool *tool, struct old_flags *f, const char *value)
 {
@@ -201,40 +202,23 @@ static int old_raw(struct wal_tool *tool, struct old_flags *f, const char *value
     return bad_flag(tool, "parse error: invalid boolean value for -raw: ", value);
 }
 
-/* Takes one flag and its value; `next` is the word behind, or NULL, and `*took` tells whether it was the value. As
- * old_flags_parse(). */
-static int old_flag_take(struct wal_tool *tool, struct old_flags *f, const char *name,
-                         const char *next, bool *took)
+/* Takes the flags in front of the arguments, which then begin at `optind`. Unlike getopt, Go takes
+ * no abbreviation. Returns 0, an exit code, or -1 for help. */
+static int old_flags_parse(struct wal_tool *tool, struct old_flags *f, int argc, char **argv)
 {
-    size_t len = strcspn(name, "=");
-    const char *value = name[len] == '=' ? name + len + 1 : NULL;
-    struct bytes shown = bytes_of(name, len);
-    if (bytes_eq(shown, bytes_str("h")) || bytes_eq(shown, bytes_str("help"))) return -1;
-    if (bytes_eq(shown, bytes_str("raw"))) return old_raw(tool, f, value);
-    const char **slot = old_flag(f, name, len);
-    if (slot == NULL) {
-        struct bytes copy = arena_copy(&tool->arena, shown);
-        return bad_flag(tool, "flag provided but not defined: -",
-                        copy.data == NULL ? "" : cli_text(copy));
-    }
-    if (value == NULL && next == NULL) return bad_flag(tool, "flag needs an argument: -", name);
-    *took = value == NULL;
-    *slot = value != NULL ? value : next;
-    return 0;
-}
-
-/* Takes the flags in front of the arguments, Go's way. 0, an exit code, or -1: help was asked for. */
-static int old_flags_parse(struct wal_tool *tool, struct old_flags *f, int *at, int argc,
-                           char **argv)
-{
-    while (*at < argc && argv[*at][0] == '-' && argv[*at][1] != '\0') {
-        const char *word = argv[(*at)++];
-        const char *name = word + (word[1] == '-' ? 2 : 1);
-        bool took = false;
-        if (*name == '\0') return 0;
-        int status = old_flag_take(tool, f, name, *at < argc ? argv[*at] : NULL, &took);
-        if (status != 0) return status;
-        *at += took;
+    const char **const values[] = {&f->start_snap, &f->wal_dir,    &f->start_index,
+                                   &f->end_index,  &f->entry_type, &f->decoder};
+    int c = 0;
+    for (int at = 1; (c = getopt_long_only(argc, argv, "+:", OPTIONS, NULL)) != -1; at = optind) {
+        const int id = c == ':' ? optopt : c;
+        const char *word = argv[at] + (argv[at][1] == '-' ? 2 : 1);
+        const char *name = cli_text(arena_copy(&tool->arena, bytes_of(word, strcspn(word, "="))));
+        if (c == '?' || strcmp(name, OPTIONS[id].name) != 0)
+            return bad_flag(tool, "flag provided but not defined: -", name);
+        if (c == ':') return bad_flag(tool, "flag needs an argument: -", name);
+        if (id >= HELP) return -1;
+        if (id < RAW) *values[id] = optarg;
+        if (id == RAW && old_raw(tool, f, optarg) != 0) return DUMP_LOGS_USAGE;
     }
     return 0;
 }
@@ -300,10 +284,9 @@ static int old_run(struct wal_tool *tool, const struct old_flags *f, uint64_t st
 int wal_dump_logs(struct wal_tool *tool, int argc, char **argv)
 {
     struct old_flags f = {0};
-    int at = 1;
     uint64_t start = 0;
     uint64_t end = UINT64_MAX;
-    int status = old_flags_parse(tool, &f, &at, argc, argv);
+    int status = old_flags_parse(tool, &f, argc, argv);
     if (status < 0) {
         cli_put(&tool->err, "Usage of etcd-dump-logs:\n");
         cli_put(&tool->err, USAGE);
@@ -312,12 +295,12 @@ int wal_dump_logs(struct wal_tool *tool, int argc, char **argv)
     if (status == 0) status = old_number(tool, "start-index", f.start_index, &start);
     if (status == 0) status = old_number(tool, "end-index", f.end_index, &end);
     if (status != 0) return status;
-    if (argc - at != 1) return die_of_arguments(tool, argc - at, argv + at);
+    if (argc - optind != 1) return die_of_arguments(tool, argc - optind, argv + optind);
     const struct wal_dump_values v = {
         .raw = f.raw,
         .start_snap = bytes_str(f.start_snap == NULL ? "" : f.start_snap),
         .decoder = bytes_str(f.decoder == NULL ? "" : f.decoder),
         .entry_type = bytes_str(f.entry_type == NULL ? OFFLINE_ENTRY_TYPES_DEFAULT : f.entry_type)};
     if (raw_conflict(&v)) return die(tool, RAW_ALONE);
-    return old_run(tool, &f, start, end, argv[at]);
+    return old_run(tool, &f, start, end, argv[optind]);
 }

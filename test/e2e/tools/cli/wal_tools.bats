@@ -264,6 +264,12 @@ END
     run "$BATS_TEST_TMPDIR/etcd-dump-logs" -nope "$COPY"
     assert_failure 2
     assert_line --index 0 "flag provided but not defined: -nope"
+    run "$BATS_TEST_TMPDIR/etcd-dump-logs" -start-i=3 "$COPY"
+    assert_failure 2
+    assert_line --index 0 "flag provided but not defined: -start-i"
+    run "$BATS_TEST_TMPDIR/etcd-dump-logs" --wal-dir
+    assert_failure 2
+    assert_line --index 0 "flag needs an argument: -wal-dir"
     run "$BATS_TEST_TMPDIR/etcd-dump-logs" -h
     assert_success
 }
