@@ -7,18 +7,19 @@
 #include "os/pool.h"
 
 #include <stdatomic.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/poison.h"
-#include "os/block_cache.h"
 #include "os/thread.h"
 
 enum {
     BLOCK_BYTES_MIN = 24,
     STEP_BYTES = 16,
     SIZES = (POOL_BLOCK_BYTES_MAX - BLOCK_BYTES_MIN) / STEP_BYTES + 1,
-    CHAIN_BLOCKS = 16
+    CHAIN_BLOCKS = 16,
+    LARGE_SIZES_PER_DOUBLING = 8
 };
 
 struct block {
@@ -43,12 +44,18 @@ struct cache {
 struct pool {
     struct alloc face;
     const struct alloc *heap;
-    struct block_cache cache;
     pthread_key_t cache_key;
     atomic_uint trims;
     struct mutex mutex; /* of the two below; whether there is a chain may be seen without it */
     struct block *_Atomic depot[SIZES];
     size_t depot_bytes;
+    struct mutex large_mutex; /* of the rest */
+    struct large_block {
+        void *block;
+        size_t bytes;
+        unsigned ticks;
+    } large[POOL_LARGE_BYTES_MAX / POOL_LARGE_BYTES_MIN]; /* oldest first */
+    size_t large_count, large_bytes, large_bytes_max;
 };
 
 static size_t size_of(size_t bytes)
@@ -61,10 +68,18 @@ static size_t block_bytes(size_t size)
     return BLOCK_BYTES_MIN + size * STEP_BYTES;
 }
 
+static bool is_large(size_t bytes)
+{
+    return bytes >= POOL_LARGE_BYTES_MIN && bytes <= POOL_LARGE_BYTES_MAX;
+}
+
 /* What the heap is asked for in place of `bytes`. */
 static size_t rounded(size_t bytes)
 {
-    return bytes == 0 || bytes > POOL_BLOCK_BYTES_MAX ? bytes : block_bytes(size_of(bytes));
+    if (bytes > 0 && bytes <= POOL_BLOCK_BYTES_MAX) return block_bytes(size_of(bytes));
+    if (!is_large(bytes)) return bytes;
+    const size_t step = ((size_t)1 << (63 - __builtin_clzll(bytes))) / LARGE_SIZES_PER_DOUBLING;
+    return (bytes + step - 1) & ~(step - 1);
 }
 
 static void chain_free(const struct pool *p, size_t size, struct block *chain)
@@ -74,6 +89,76 @@ static void chain_free(const struct pool *p, size_t size, struct block *chain)
         alloc_free(p->heap, chain, block_bytes(size));
         chain = next;
     }
+}
+
+/* --- large blocks ----------------------------------------------------------------------------- */
+
+static struct large_block large_remove(struct pool *p, size_t i)
+{
+    ASSERT(i < p->large_count);
+    const struct large_block cached = p->large[i];
+    memmove(&p->large[i], &p->large[i + 1], (--p->large_count - i) * sizeof cached);
+    p->large_bytes -= cached.bytes;
+    return cached;
+}
+
+/* Releases the mutex while the heap works. */
+static void large_free_oldest(struct pool *p)
+{
+    const struct large_block cached = large_remove(p, 0);
+    mutex_unlock(&p->large_mutex);
+    alloc_free(p->heap, cached.block, cached.bytes);
+    mutex_lock(&p->large_mutex);
+}
+
+static void *large_take(struct pool *p, size_t bytes)
+{
+    void *block = NULL;
+    mutex_lock(&p->large_mutex);
+    for (size_t i = p->large_count; block == NULL && i-- > 0;) {
+        if (p->large[i].bytes == bytes) block = large_remove(p, i).block;
+    }
+    mutex_unlock(&p->large_mutex);
+    return block;
+}
+
+static bool large_keep(struct pool *p, void *block, size_t bytes)
+{
+    mutex_lock(&p->large_mutex);
+    while (bytes <= p->large_bytes_max && p->large_bytes + bytes > p->large_bytes_max)
+        large_free_oldest(p);
+    const bool fits = bytes <= p->large_bytes_max;
+    if (fits) {
+        p->large[p->large_count++] = (struct large_block){.block = block, .bytes = bytes};
+        p->large_bytes += bytes;
+    }
+    mutex_unlock(&p->large_mutex);
+    return fits;
+}
+
+static void *large_resize(struct pool *p, void *old, size_t old_bytes, size_t new_bytes)
+{
+    const size_t had = old == NULL ? 0 : rounded(old_bytes);
+    const size_t wanted = rounded(new_bytes);
+    void *block = wanted > had && is_large(wanted) ? large_take(p, wanted) : NULL;
+    if (block == NULL && wanted > 0) return p->heap->resize(p->heap->arg, old, had, wanted);
+    if (old == NULL) return block;
+    if (block != NULL) memcpy(block, old, old_bytes);
+    if (!is_large(had) || !large_keep(p, old, had)) alloc_free(p->heap, old, had);
+    return block;
+}
+
+void pool_tick(struct pool *p, size_t large_bytes_max)
+{
+    mutex_lock(&p->large_mutex);
+    p->large_bytes_max = large_bytes_max < POOL_LARGE_BYTES_MAX ? large_bytes_max
+                                                                : POOL_LARGE_BYTES_MAX;
+    for (size_t i = 0; i < p->large_count; i++)
+        p->large[i].ticks++;
+    while (p->large_count > 0 &&
+           (p->large_bytes > p->large_bytes_max || p->large[0].ticks >= POOL_LARGE_TICKS_MAX))
+        large_free_oldest(p);
+    mutex_unlock(&p->large_mutex);
 }
 
 /* --- the depot -------------------------------------------------------------------------------- */
@@ -108,15 +193,10 @@ static void depot_put(struct pool *p, size_t size, struct block *chain)
     if (!fits) chain_free(p, size, chain);
 }
 
-void pool_tick(struct pool *p, size_t large_bytes_max)
-{
-    block_cache_tick(&p->cache, large_bytes_max);
-}
-
 void pool_trim(struct pool *p)
 {
     atomic_fetch_add_explicit(&p->trims, 1, memory_order_relaxed);
-    block_cache_tick(&p->cache, 0);
+    pool_tick(p, 0);
     for (size_t size = 0; size < SIZES; size++) {
         for (struct block *chain; (chain = depot_take(p, size)) != NULL;)
             chain_free(p, size, chain);
@@ -194,8 +274,7 @@ static void *resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
     bool takes = old == NULL && new_bytes > 0 && new_bytes <= POOL_BLOCK_BYTES_MAX;
     bool gives = old != NULL && new_bytes == 0 && old_bytes <= POOL_BLOCK_BYTES_MAX;
     struct cache *c = takes || gives ? cache_of(p) : NULL;
-    if (c == NULL)
-        return block_cache_resize(&p->cache, old, rounded(old_bytes), rounded(new_bytes));
+    if (c == NULL) return large_resize(p, old, old_bytes, new_bytes);
     if (takes) return cache_take(c, size_of(new_bytes));
     cache_put(c, size_of(old_bytes), old);
     return NULL;
@@ -211,7 +290,7 @@ int pool_new(const struct alloc *heap, struct pool **out)
     }
     p->face = (struct alloc){.resize = resize, .arg = p};
     p->heap = heap;
-    block_cache_init(&p->cache, heap);
+    mutex_init(&p->large_mutex);
     mutex_init(&p->mutex);
     *out = p;
     return 0;
@@ -224,7 +303,7 @@ void pool_free(struct pool *p)
     (void)pthread_key_delete(p->cache_key);
     pool_trim(p);
     ASSERT(p->depot_bytes == 0);
-    block_cache_deinit(&p->cache);
+    mutex_deinit(&p->large_mutex);
     mutex_deinit(&p->mutex);
     alloc_free(p->heap, p, sizeof *p);
 }

@@ -1,15 +1,23 @@
-/* Small blocks that are used again without the heap, whichever thread gives them back.
+/* Blocks that are used again without the heap, whichever thread gives them back.
  *
  * What a request needs (its entry, the notes between the actors, its result) is made on one thread and let go on another, hundreds
- * at a time. A pool keeps such blocks, so that under a steady load the heap is asked only for what stays. */
+ * at a time. A pool keeps such blocks, so that under a steady load the heap is asked only for what
+ * stays.
+ *
+ * It also keeps large blocks for a moment. Streams, sweeps and large puts free and allocate them
+ * all the time, glibc returns them to the kernel, and faulting a page in again costs ten times as
+ * much as filling it. Rejected: raising glibc's thresholds, with which every arena would keep that
+ * much for good. */
 #ifndef OS_POOL_H
 #define OS_POOL_H
 
 #include "base/alloc.h"
 
 enum {
-    /* Larger blocks go to the heap, through os/block_cache.h. */
-    POOL_BLOCK_BYTES_MAX = 1016,
+    POOL_BLOCK_BYTES_MAX = 1016,            /* of a small block */
+    POOL_LARGE_BYTES_MIN = 128 * 1024,      /* blocks between these two are not kept */
+    POOL_LARGE_BYTES_MAX = 8 * 1024 * 1024, /* of one large block, and of all idle ones */
+    POOL_LARGE_TICKS_MAX = 3,               /* then an idle large block goes to the heap */
     /* Idle blocks that all threads share: those of some thousand requests. What comes back beyond it goes to the heap. */
     POOL_SHARED_BYTES_MAX = 4 * 1024 * 1024
 };
@@ -30,7 +38,8 @@ const struct alloc *pool_alloc(const struct pool *p);
  * next frees a small block, since each of them can keep a page resident. Any thread. */
 void pool_trim(struct pool *p);
 
-/* As block_cache_tick(), for the large blocks. */
+/* Frees the old large blocks. Until the next tick, keeps at most `large_bytes_max` of them; before
+ * the first tick it keeps none. Any thread. */
 void pool_tick(struct pool *p, size_t large_bytes_max);
 
 #endif

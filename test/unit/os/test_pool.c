@@ -7,7 +7,6 @@
 #include <cmocka.h>
 
 #include "base/prng.h"
-#include "os/block_cache.h"
 #include "os/heap.h"
 #include "os/pool.h"
 #include "os/thread.h"
@@ -21,7 +20,7 @@ static void the_pool_hides_no_error_from_asan(void **state)
     struct pool *p = NULL;
     assert_int_equal(pool_new(&os_heap, &p), 0);
     pool_tick(p, SIZE_MAX);
-    const size_t sizes[] = {30, CACHED_BLOCK_BYTES_MIN + 1};
+    const size_t sizes[] = {30, POOL_LARGE_BYTES_MIN + 1};
     for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
         uint8_t *block = alloc_new(pool_alloc(p), sizes[i]);
         assert_read_is_reported(block + sizes[i]);
@@ -87,11 +86,10 @@ static void large_blocks_are_used_again_for_a_few_ticks(void **state)
         alloc_free(a, block, 2 * bytes);
     }
     assert_in_range(h.allocation_count, 1, 4);
-    for (size_t bytes = CACHED_BLOCK_BYTES_MIN; bytes < BLOCK_CACHE_BYTES_MAX / 4;
-         bytes += bytes / 8)
+    for (size_t bytes = POOL_LARGE_BYTES_MIN; bytes < POOL_LARGE_BYTES_MAX / 4; bytes += bytes / 8)
         alloc_free(a, alloc_new(a, bytes), bytes);
-    assert_in_range(h.live_bytes - empty_bytes, BLOCK_CACHE_BYTES_MAX / 2, BLOCK_CACHE_BYTES_MAX);
-    for (int i = 0; i < BLOCK_CACHE_TICKS_MAX; i++)
+    assert_in_range(h.live_bytes - empty_bytes, POOL_LARGE_BYTES_MAX / 2, POOL_LARGE_BYTES_MAX);
+    for (int i = 0; i < POOL_LARGE_TICKS_MAX; i++)
         pool_tick(p, SIZE_MAX);
     assert_int_equal(h.live_bytes, empty_bytes);
     pool_free(p);
