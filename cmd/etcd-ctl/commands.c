@@ -71,55 +71,13 @@ const struct cli_flag ctl_global_rows[CTL_GLOBAL_ROWS] = {
 
 /* --- built-in commands ------------------------------------------------------------------------ */
 
-const struct cli_command ctl_completion_command = {
-    .name = "completion",
-    .usage = "[bash|zsh|fish|powershell]",
-    .brief = "Print a shell completion script",
-    .details = "Print a shell completion script.\n\n"
-               "Examples:\n"
-               "  source <(etcd-ctl completion bash)",
-    .group = CTL_GROUP_UTILITY,
-    .choices = "bash zsh fish powershell",
-    .run = cli_run_completion,
-};
-
-const struct cli_command ctl_help_command = {
-    .name = "help",
-    .usage = "[command]",
-    .brief = "Show help for a command",
-    .group = CTL_GROUP_UTILITY,
-    .run = cli_run_help,
-};
-
-const struct cli_command ctl_options_command = {
-    .name = "options",
-    .brief = "Show the global flags",
-    .group = CTL_GROUP_UTILITY,
-    .run = cli_run_options,
-};
-
-const struct cli_command ctl_complete_command = {
-    .name = "__complete",
-    .brief = "",
-    .hidden = true,
-    .raw = true,
-    .run = cli_run_complete,
-};
-
-const struct cli_command ctl_complete_bare_command = {
-    .name = "__completeNoDesc",
-    .brief = "",
-    .hidden = true,
-    .raw = true,
-    .run = cli_run_complete_bare,
-};
-
-const struct cli_command ctl_manual_command = {
-    .name = "__manual",
-    .brief = "",
-    .hidden = true,
-    .run = cli_run_manual,
-};
+const struct cli_command ctl_completion_command =
+    CLI_COMPLETION_COMMAND("etcd-ctl", CTL_GROUP_UTILITY);
+const struct cli_command ctl_help_command = CLI_HELP_COMMAND(CTL_GROUP_UTILITY);
+const struct cli_command ctl_options_command = CLI_OPTIONS_COMMAND(CTL_GROUP_UTILITY);
+const struct cli_command ctl_complete_command = CLI_COMPLETE_COMMAND;
+const struct cli_command ctl_complete_bare_command = CLI_COMPLETE_BARE_COMMAND;
+const struct cli_command ctl_manual_command = CLI_MANUAL_COMMAND;
 
 const struct cli_command *ctl_root(void)
 {

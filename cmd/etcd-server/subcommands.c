@@ -15,10 +15,8 @@
 enum { ARENA_BYTES_MAX = 64 * 1024 * 1024 }; /* far above any command line */
 
 /* For the completion scripts and the man page. */
-static const struct cli_command COMPLETE = {
-    .name = "__completeNoDesc", .hidden = true, .raw = true, .run = cli_run_complete_bare};
-static const struct cli_command MANUAL = {
-    .name = "__manual", .hidden = true, .run = cli_run_manual};
+static const struct cli_command COMPLETE = CLI_COMPLETE_BARE_COMMAND;
+static const struct cli_command MANUAL = CLI_MANUAL_COMMAND;
 
 /* A row here gives a subcommand its help, its part of the man page and its completion. */
 static const struct cli_command *const COMMANDS[] = {&gateway_command, &grpc_proxy_command,

@@ -187,24 +187,13 @@ static const struct cli_command COMMANDS[] = {
      .row_count = sizeof ARCHIVE_ROWS / sizeof *ARCHIVE_ROWS,
      .values_bytes = sizeof(struct wal_archive_values),
      .run = wal_archive},
-    {.name = "completion",
-     .usage = "[bash|zsh|fish|powershell]",
-     .brief = "Print a shell completion script",
-     .details = "Print a shell completion script.\n\n"
-                "Examples:\n"
-                "  source <(etcd-wal completion bash)",
-     .choices = "bash zsh fish powershell",
-     .run = cli_run_completion},
-    {.name = "help", .usage = "[command]", .brief = "Show help for a command", .run = cli_run_help},
-    {.name = "options", .brief = "Show the global flags", .run = cli_run_options},
+    CLI_COMPLETION_COMMAND("etcd-wal", 0),
+    CLI_HELP_COMMAND(0),
+    CLI_OPTIONS_COMMAND(0),
     {.name = "version", .brief = "Print the version", .run = version},
-    {.name = "__complete", .brief = "", .hidden = true, .raw = true, .run = cli_run_complete},
-    {.name = "__completeNoDesc",
-     .brief = "",
-     .hidden = true,
-     .raw = true,
-     .run = cli_run_complete_bare},
-    {.name = "__manual", .brief = "", .hidden = true, .run = cli_run_manual},
+    CLI_COMPLETE_COMMAND,
+    CLI_COMPLETE_BARE_COMMAND,
+    CLI_MANUAL_COMMAND,
 };
 
 const struct cli_command wal_root = {

@@ -120,4 +120,36 @@ int cli_run_completion(void *arg, struct cli_call *call, struct errmsg *em); /* 
 int cli_run_complete(void *arg, struct cli_call *call, struct errmsg *em);
 int cli_run_complete_bare(void *arg, struct cli_call *call, struct errmsg *em);
 
+/* The initializers of those rows. `program` is a string literal, and `in` the group in the help. */
+#define CLI_COMPLETION_COMMAND(program, in)                                                        \
+    {                                                                                              \
+        .name = "completion", .usage = "[bash|zsh|fish|powershell]",                               \
+        .brief = "Print a shell completion script",                                                \
+        .details = "Print a shell completion script.\n\nExamples:\n"                               \
+                   "  source <(" program " completion bash)",                                      \
+        .group = (in), .choices = "bash zsh fish powershell", .run = cli_run_completion            \
+    }
+#define CLI_HELP_COMMAND(in)                                                                       \
+    {                                                                                              \
+        .name = "help", .usage = "[command]", .brief = "Show help for a command", .group = (in),   \
+        .run = cli_run_help                                                                        \
+    }
+#define CLI_OPTIONS_COMMAND(in)                                                                    \
+    {                                                                                              \
+        .name = "options", .brief = "Show the global flags", .group = (in), .run = cli_run_options \
+    }
+#define CLI_COMPLETE_COMMAND                                                                       \
+    {                                                                                              \
+        .name = "__complete", .brief = "", .hidden = true, .raw = true, .run = cli_run_complete    \
+    }
+#define CLI_COMPLETE_BARE_COMMAND                                                                  \
+    {                                                                                              \
+        .name = "__completeNoDesc", .brief = "", .hidden = true, .raw = true,                      \
+        .run = cli_run_complete_bare                                                               \
+    }
+#define CLI_MANUAL_COMMAND                                                                         \
+    {                                                                                              \
+        .name = "__manual", .brief = "", .hidden = true, .run = cli_run_manual                     \
+    }
+
 #endif
