@@ -68,7 +68,7 @@ GEN := build/gen
 # HTTP/1.1 is read by llhttp where the system has it, and by http-parser otherwise.
 LLHTTP := $(shell $(PKG_CONFIG) --atleast-version=9.2 libllhttp 2>/dev/null && echo libllhttp)
 PKGS := libprotobuf-c lmdb libsodium libnghttp2 libssl libcrypto libuv yaml-0.1 libcrypt zlib libzstd liblz4 \
-    libcares libseccomp $(LLHTTP)
+    libcares libseccomp libidn2 $(LLHTTP)
 PKG_CFLAGS := $(shell $(PKG_CONFIG) --cflags $(PKGS) 2>/dev/null) $(if $(LLHTTP),-DHTTP1_LLHTTP=1)
 # CROSS_ROOT has the libraries of another architecture; doc/packaging/sysroot makes it.
 ifneq ($(CROSS_ROOT),)
@@ -202,7 +202,7 @@ program_objs = $(patsubst %.c,$(B)/%.o,$(call sources,cmd/$(1)) cmd/version.c)
 STATIC_LDFLAGS = $(filter-out -pie,$(LDFLAGS_ALL)) -static-pie -fuse-ld=bfd \
     $(if $(CROSS_ROOT),$(addsuffix $(CROSS_ROOT)/usr/lib/$(CROSS:-=),-L -B))
 STATIC_LIBS = $(patsubst -luv,$(if $(wildcard /usr/lib/*/libuv_a.a),-luv_a,-luv),\
-    $(sort $(filter -l%,$(PKG_LIBS) $(shell $(PKG_CONFIG) --static --libs libcrypto))))
+    $(sort $(filter -l%,$(PKG_LIBS) $(shell $(PKG_CONFIG) --static --libs libcrypto libidn2))))
 # glibc warns of each function that could load a module, which cmd/static.c prevents.
 HIDE_STATIC_WARNINGS := sed '/: in function /N; /in statically linked applications/d; /note: the message above/d'
 
@@ -260,7 +260,10 @@ uninstall:
 HAS_LLHTTP_PACKAGE := $(LLHTTP)$(shell grep -sE '^(1[3-9]|[2-9][0-9]|forky|duke)\b' /etc/debian_version)
 BUILD_PACKAGES := gcc libc6-dev pkg-config protobuf-c-compiler libprotobuf-c-dev liblmdb-dev libsodium-dev \
     libnghttp2-dev libssl-dev libuv1-dev libyaml-dev libcrypt-dev zlib1g-dev libc-ares-dev \
-    libzstd-dev liblz4-dev libseccomp-dev $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
+    libzstd-dev liblz4-dev libseccomp-dev libidn2-dev \
+    $(if $(HAS_LLHTTP_PACKAGE),libllhttp-dev,libhttp-parser-dev) scdoc
+# libidn2 uses this library, so the static archives need it and its licence too.
+BUILD_PACKAGES += libunistring-dev
 # Since Debian 13, liblz4 uses this library, so the static archives need it and its licence too.
 BUILD_PACKAGES += $(if $(filter -lxxhash,$(PKG_LIBS)),libxxhash-dev)
 

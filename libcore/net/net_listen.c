@@ -1,10 +1,11 @@
 /* Addresses from URLs, and listeners. */
+#include <idn2.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/punycode.h"
 #include "base/url.h"
 #include "net/net.h"
 
@@ -20,23 +21,37 @@ struct net_listener {
     void *arg;
 };
 
-/* Gives the host in "host:port" the form in which upstream dials it. False if it is too long. */
-static bool convert_host(struct net_address *a)
-{
-    char given[sizeof a->place];
-    memcpy(given, a->place, sizeof given);
-    const char *port = strrchr(given, ':');
-    ASSERT(port != NULL);
-    const struct bytes host = bytes_of((const uint8_t *)given, (size_t)(port - given));
-    if (!punycode_host(host, a->place, sizeof a->place - strlen(port))) return false;
-    memcpy(a->place + strlen(a->place), port, strlen(port) + 1);
-    return true;
-}
-
 static int too_long(const char *url, struct errmsg *em)
 {
     errmsg_set(em, "URL \"%.32s...\" is too long", url);
     return E_INVAL;
+}
+
+static bool is_ascii(const char *text)
+{
+    while (*text != '\0' && (uint8_t)*text < 0x80)
+        text++;
+    return *text == '\0';
+}
+
+/* Gives the host in "host:port" the form in which upstream dials it, that of UTS #46. As there, a
+ * name stays as it is if it is ASCII or not valid. */
+static int convert_host(struct net_address *a, const char *url, struct errmsg *em)
+{
+    if (is_ascii(a->place)) return 0;
+    char host[sizeof a->place];
+    memcpy(host, a->place, sizeof host);
+    char *port = strrchr(host, ':');
+    ASSERT(port != NULL);
+    *port++ = '\0';
+    char *ascii = NULL;
+    int status = idn2_to_ascii_8z(host, &ascii, IDN2_NONTRANSITIONAL);
+    /* Go also takes symbols, such as emoji. libidn2 does so only in its other mode. */
+    if (status == IDN2_DISALLOWED) status = idn2_to_ascii_8z(host, &ascii, IDN2_TRANSITIONAL);
+    if (status != IDN2_OK) return status == IDN2_MALLOC ? E_NOMEM : 0;
+    const int len = snprintf(a->place, sizeof a->place, "%s:%s", ascii, port);
+    idn2_free(ascii);
+    return len < (int)sizeof a->place ? 0 : too_long(url, em);
 }
 
 int net_address_parse(struct net_address *out, const char *url, struct errmsg *em)
@@ -56,10 +71,9 @@ int net_address_parse(struct net_address *out, const char *url, struct errmsg *e
         if (escaped) i += 2;
     }
     out->place[len] = '\0';
-    if (!u.unix_socket && out->place[0] != '[' && !convert_host(out)) return too_long(url, em);
     out->unix_socket = u.unix_socket;
     out->tls = u.scheme.data[u.scheme.len - 1] == 's';
-    return 0;
+    return u.unix_socket || out->place[0] == '[' ? 0 : convert_host(out, url, em);
 }
 
 int net_listen(const struct alloc *alloc, const struct net_address *address,

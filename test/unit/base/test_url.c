@@ -8,7 +8,6 @@
 #include <cmocka.h>
 
 #include "base/err.h"
-#include "base/punycode.h"
 #include "base/url.h"
 #include "test_heap.h"
 
@@ -121,28 +120,6 @@ static void a_url_gets_upstreams_escapes(void **state)
     arena_deinit(&arena);
 }
 
-static void a_host_name_is_converted_to_ascii(void **state)
-{
-    static const char *const rows[][2] = {
-        {"", ""},
-        {"Plain.test.", "Plain.test."},
-        {"Müller.test", "xn--mller-kva.test"},
-        {"a.почемужеонинеговорятпорусски", "a.xn--b1abfaaepdrnnbgefbadotcwatmq2g4l"},
-        {"3年b組金八先生.ü", "xn--3b-ww4c5e180e575a65lsy2b.xn--tda"},
-        {"😀-ü", "xn----eha29859a"}};
-    char out[128];
-    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
-        const size_t len = strlen(rows[i][1]);
-        assert_false(punycode_host(bytes_str(rows[i][0]), out, len));
-        assert_true(punycode_host(bytes_str(rows[i][0]), out, len + 1));
-        assert_string_equal(out, rows[i][1]);
-    }
-    uint8_t label[64];
-    memset(label, 0x80, sizeof label);
-    assert_true(punycode_host(bytes_of(label, 63), out, sizeof out));
-    assert_false(punycode_host(bytes_of(label, 64), out, sizeof out));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -151,7 +128,6 @@ int main(void)
         cmocka_unit_test(the_message_names_the_url_and_its_fault),
         cmocka_unit_test(spelling_does_not_change_a_url),
         cmocka_unit_test(a_url_gets_upstreams_escapes),
-        cmocka_unit_test(a_host_name_is_converted_to_ascii),
     };
     return cmocka_run_group_tests_name("base: url", tests, NULL, NULL);
 }

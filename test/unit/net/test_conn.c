@@ -38,6 +38,28 @@ static void urls_become_addresses(void **state)
     assert_string_equal(a.place, "[fe80::1%25]:1");
 }
 
+/* The second column is what Go's net/http dials. */
+static void a_host_name_is_converted_as_by_go(void **state)
+{
+    static const char *const rows[][2] = {
+        {"http://Plain.test.:1", "Plain.test.:1"},
+        {"http://Müller.test:1", "xn--mller-kva.test:1"},
+        {"http://MÜLLER.Test.:1", "xn--mller-kva.test.:1"},
+        {"http://mu\u0308ller.test:1", "xn--mller-kva.test:1"},
+        {"http://m%C3%9Cller.test:1", "xn--mller-kva.test:1"},
+        {"http://faß.test:1", "xn--fa-hia.test:1"},
+        {"http://ｆｕｌｌ。test:1", "full.test:1"},
+        {"http://3年b組金八先生.ü:1", "xn--3b-ww4c5e180e575a65lsy2b.xn--tda:1"},
+        {"http://😀-ü:1", "xn----eha29859a:1"},
+        {"http://-ü.test:1", "-ü.test:1"},
+        {"unix://ü:1", "ü:1"}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct net_address a;
+        assert_int_equal(net_address_parse(&a, rows[i][0], NULL), 0);
+        assert_string_equal(a.place, rows[i][1]);
+    }
+}
+
 static void a_name_is_resolved_and_bytes_travel(void **state)
 {
     struct world *w = *state;
@@ -273,6 +295,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(urls_become_addresses),
+        cmocka_unit_test(a_host_name_is_converted_as_by_go),
         CASE(a_read_beyond_or_after_the_input_is_reported),
         CASE(a_hanging_lookup_blocks_neither_the_loop_nor_other_names),
         CASE(a_name_is_resolved_and_bytes_travel),

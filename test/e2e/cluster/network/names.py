@@ -226,7 +226,7 @@ def resolver_schemes(folder):
 
 def names_that_are_not_ascii(folder, program=None):
     """Only their "xn--" forms are known. Two members of ours need a lookup to reach each other."""
-    names = [f"Müller.{DOMAIN}", f"пример.{DOMAIN}"]
+    names = [f"MÜLLER.{DOMAIN}", f"пример.{DOMAIN}"]
     resolver.configure(hosts="".join(f"127.0.0.1 {n.encode('idna').decode()}\n" for n in names))
     cluster = members(folder, names)
     for member in cluster:
