@@ -132,7 +132,7 @@ MODULES := $(shell awk '/^[0-9]/ {print $$2}' libcore/LAYERS)
 # versionpb holds descriptor options only; protobuf-c makes nothing usable of them.
 PROTOS   := $(shell cd proto 2>/dev/null && find . -name '*.proto' ! -name versionpb.proto | sed 's,^\./,,' | sort)
 GEN_C    := $(PROTOS:%.proto=$(GEN)/%.pb-c.c)
-GEN_H    := $(PROTOS:%.proto=$(GEN)/%.pb-c.h)
+GEN_H    := $(PROTOS:%.proto=$(GEN)/%.pb-c.h) $(GEN)/base/crc32c_table.h
 GEN_O    := $(PROTOS:%.proto=$(B)/gen/%.pb-c.o)
 # A module or a program may have one level of subdirectories.
 sources   = $(sort $(wildcard $(1)/*.c $(1)/*/*.c))
@@ -165,6 +165,9 @@ $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: proto/%.proto $(PROTOS:%=proto/%) | $(B)/librar
 	@mkdir -p $(GEN)
 	@$(PROTOC) -Iproto --c_out=$(GEN) proto/$*.proto
 .PRECIOUS: $(GEN)/%.pb-c.c $(GEN)/%.pb-c.h
+
+$(GEN)/base/crc32c_table.h: libcore/base/crc32c-table
+	@mkdir -p $(@D) && $< >$@
 
 $(B)/gen/%.pb-c.o: $(GEN)/%.pb-c.c $(GEN_H) $(B)/libraries-found
 	@mkdir -p $(@D)
