@@ -185,6 +185,9 @@ $(B)/version-stamp: $(if $(filter $(VERSION)-$(COMMIT),$(file <$(B)/version-stam
 $(B)/cmd/version.o: $(B)/version-stamp
 $(B)/cmd/version.o: CFLAGS_ALL += -DBUILD_VERSION='"$(VERSION)"' -DBUILD_COMMIT='"$(COMMIT)"'
 
+# sqrt() is then one instruction, and no start of etcd-ctl loads libm.
+$(B)/cmd/etcd-ctl/check_load.o: CFLAGS_ALL += -fno-math-errno
+
 define module_rule
 $(B)/lib/$(1).a: $(call mod_objs,$(1))
 	@mkdir -p $$(@D)

@@ -136,6 +136,7 @@ def libssl_is_loaded_on_demand(_):
     needed = run(["readelf", "--dynamic", os.path.join(BIN, "etcd-ctl")]).stdout
     expect_in("libc.so", needed)
     expect("libssl" in needed, False, "add the new function to cmd/etcd-ctl/libssl.c")
+    expect("libm.so" in needed, False, "libm slows every start")
 
 
 def register(tap):
