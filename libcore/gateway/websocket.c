@@ -23,12 +23,13 @@ enum {
 
 int websocket_put_accept(struct buf *out, struct bytes key)
 {
-    struct sha1 hash;
-    uint8_t digest[SHA1_BYTES];
-    sha1_init(&hash);
-    sha1_update(&hash, key);
-    sha1_update(&hash, bytes_str("258EAFA5-E914-47DA-95CA-C5AB0DC85B11")); /* RFC 6455, 1.3 */
-    sha1_final(&hash, digest);
+    static const char GUID[] = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"; /* RFC 6455, 1.3 */
+    SHA_CTX hash;
+    uint8_t digest[SHA_DIGEST_LENGTH];
+    (void)SHA1_Init(&hash);
+    (void)SHA1_Update(&hash, key.data, key.len);
+    (void)SHA1_Update(&hash, GUID, strlen(GUID));
+    (void)SHA1_Final(digest, &hash);
     return text_put_base64(out, bytes_of(digest, sizeof digest));
 }
 

@@ -262,15 +262,15 @@ struct membership_downgrade membership_downgrade(const struct membership *m)
 
 uint64_t membership_cluster_id(const struct membership *m)
 {
-    struct sha1 hash;
-    uint8_t out[SHA1_BYTES];
-    sha1_init(&hash);
+    SHA_CTX hash;
+    uint8_t out[SHA_DIGEST_LENGTH];
+    (void)SHA1_Init(&hash);
     for (size_t i = 0; i < m->member_count; i++) {
         uint8_t id[8];
         endian_store_be64(id, m->members[i].id);
-        sha1_update(&hash, bytes_of(id, sizeof id));
+        (void)SHA1_Update(&hash, id, sizeof id);
     }
-    sha1_final(&hash, out);
+    (void)SHA1_Final(out, &hash);
     return endian_load_be64(out);
 }
 

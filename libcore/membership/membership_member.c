@@ -185,15 +185,15 @@ static size_t next_url(const struct bytes *urls, size_t count, const struct byte
 uint64_t member_id(const struct bytes *peer_urls, size_t peer_url_count, struct bytes token,
                    int64_t now_s)
 {
-    struct sha1 hash;
-    uint8_t out[SHA1_BYTES];
-    sha1_init(&hash);
+    SHA_CTX hash;
+    uint8_t out[SHA_DIGEST_LENGTH];
+    (void)SHA1_Init(&hash);
     size_t at = next_url(peer_urls, peer_url_count, NULL, 0);
     while (at < peer_url_count) {
-        sha1_update(&hash, peer_urls[at]);
+        (void)SHA1_Update(&hash, peer_urls[at].data, peer_urls[at].len);
         at = next_url(peer_urls, peer_url_count, &peer_urls[at], at);
     }
-    sha1_update(&hash, token);
+    (void)SHA1_Update(&hash, token.data, token.len);
     if (now_s >= 0) {
         char text[24];
         size_t at_digit = sizeof text;
@@ -202,9 +202,9 @@ uint64_t member_id(const struct bytes *peer_urls, size_t peer_url_count, struct 
             text[--at_digit] = (char)('0' + v % 10);
             v /= 10;
         } while (v > 0);
-        sha1_update(&hash, bytes_of(text + at_digit, sizeof text - at_digit));
+        (void)SHA1_Update(&hash, text + at_digit, sizeof text - at_digit);
     }
-    sha1_final(&hash, out);
+    (void)SHA1_Final(out, &hash);
     return endian_load_be64(out);
 }
 

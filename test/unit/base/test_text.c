@@ -73,6 +73,24 @@ static void base64_there_and_back(void **state)
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         expect_refused(text_get_base64, bad[i]);
     }
+    expect_put(text_get_base64, bytes_str("\nZm\r\n9vZg=\n=\n"), "foof");
+    /* OpenSSL's decoder trims these, or takes them for digits. */
+    static const char *const trimmed[] = {"    Zm9v", "Zm9v\t\t\t\t", "Zm9v----",
+                                          "    ",     "Zg==\nZg==",   "Zm9v===="};
+    for (size_t i = 0; i < sizeof trimmed / sizeof *trimmed; i++) {
+        expect_refused(text_get_base64, trimmed[i]);
+    }
+}
+
+static void base64_fills_a_buffer_to_its_limit(void **state)
+{
+    struct test_heap h;
+    struct buf b;
+    test_heap_init(&h);
+    buf_init(&b, &h.alloc, strlen("Zm9vYg=="));
+    assert_int_equal(text_put_base64(&b, bytes_str("foob")), 0);
+    assert_true(bytes_eq(buf_bytes(&b), bytes_str("Zm9vYg==")));
+    buf_deinit(&b);
 }
 
 static void base64_takes_exactly_its_digits_at_every_place(void **state)
@@ -379,6 +397,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hex_there_and_back),
         cmocka_unit_test(base64_there_and_back),
+        cmocka_unit_test(base64_fills_a_buffer_to_its_limit),
         cmocka_unit_test(base64_takes_exactly_its_digits_at_every_place),
         cmocka_unit_test(quoting_is_strconvs),
         cmocka_unit_test(json_is_gos_encoder),
