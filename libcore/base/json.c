@@ -1,6 +1,8 @@
 /* One function takes one token; what may follow is in `state` and in the bits of `objects`. */
 #include "base/json.h"
 
+#include <openssl/crypto.h>
+
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
@@ -43,11 +45,6 @@ static bool is_digit(uint8_t c)
     return c >= '0' && c <= '9';
 }
 
-static bool is_hex(uint8_t c)
-{
-    return is_digit(c) || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F');
-}
-
 /* Takes the escape behind a backslash. */
 static int take_escape(struct json_reader *r)
 {
@@ -55,7 +52,7 @@ static int take_escape(struct json_reader *r)
     if (c == 0 || strchr("\"\\/bfnrtu", c) == NULL) return E_INVAL;
     r->at++;
     for (int i = 0; c == 'u' && i < 4; i++) {
-        if (!is_hex(peek(r))) return E_INVAL;
+        if (OPENSSL_hexchar2int(peek(r)) < 0) return E_INVAL;
         r->at++;
     }
     return 0;
@@ -249,10 +246,8 @@ static uint32_t unicode_escape(struct bytes text, size_t at)
 {
     if (text.len - at < 6 || text.data[at] != '\\' || text.data[at + 1] != 'u') return 0;
     uint32_t v = 0;
-    for (size_t i = at + 2; i < at + 6; i++) {
-        uint8_t c = text.data[i];
-        v = v << 4 | (is_digit(c) ? c - (uint32_t)'0' : (c | 0x20u) - 'a' + 10);
-    }
+    for (size_t i = at + 2; i < at + 6; i++)
+        v = v << 4 | (uint32_t)OPENSSL_hexchar2int(text.data[i]);
     return v;
 }
 

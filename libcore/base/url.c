@@ -1,6 +1,8 @@
 /* URLs, read from left to right: scheme, authority, path. Each step takes its part off the rest. */
 #include "base/url.h"
 
+#include <openssl/crypto.h>
+
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
@@ -107,9 +109,10 @@ struct bytes url_unix_path(const struct url *u)
 
 int url_escape_at(struct bytes text, size_t at)
 {
-    uint64_t value = 0;
     if (at + 2 >= text.len || text.data[at] != '%') return -1;
-    return text_parse_uint(bytes_of(text.data + at + 1, 2), 16, &value, NULL) < 0 ? -1 : (int)value;
+    const int high = OPENSSL_hexchar2int(text.data[at + 1]);
+    const int low = OPENSSL_hexchar2int(text.data[at + 2]);
+    return high < 0 || low < 0 ? -1 : high << 4 | low;
 }
 
 uint8_t url_authority_next(struct bytes authority, size_t *at)

@@ -1,4 +1,5 @@
 /* Words and Go string literals in lines of text. */
+#include <openssl/crypto.h>
 #include <string.h>
 
 #include "base/err.h"
@@ -8,14 +9,6 @@ enum { RUNE_MAX = 0x10FFFF, SURROGATE_MIN = 0xD800, SURROGATE_MAX = 0xDFFF };
 
 /* --- escapes ---------------------------------------------------------------------------------------- */
 
-static int digit_of(uint8_t c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return 16;
-}
-
 /* Reads `count` digits of `base` at `*at`. */
 static int read_digits(const uint8_t **at, const uint8_t *end, size_t count, uint32_t base,
                        uint32_t *out)
@@ -23,7 +16,7 @@ static int read_digits(const uint8_t **at, const uint8_t *end, size_t count, uin
     uint32_t v = 0;
     if ((size_t)(end - *at) < count) return E_INVAL;
     for (size_t i = 0; i < count; i++) {
-        uint32_t d = (uint32_t)digit_of(*(*at)++);
+        uint32_t d = (uint32_t)OPENSSL_hexchar2int(*(*at)++);
         if (d >= base) return E_INVAL;
         v = v * base + d;
     }

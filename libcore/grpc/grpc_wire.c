@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/errmsg.h"
 #include "base/text.h"
+#include "base/url.h"
 
 enum { TIMEOUT_DIGITS_MAX = 8 };
 
@@ -130,28 +131,13 @@ int grpc__message_encode(struct buf *b, struct bytes text)
     return rc;
 }
 
-static int hex_digit(uint8_t c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    return -1;
-}
-
 int grpc__message_decode(struct buf *b, struct bytes wire)
 {
     for (size_t i = 0; i < wire.len; i++) {
-        uint8_t c = wire.data[i];
-        if (c == '%' && i + 2 < wire.len) {
-            int high = hex_digit(wire.data[i + 1]);
-            int low = hex_digit(wire.data[i + 2]);
-            if (high >= 0 && low >= 0) {
-                c = (uint8_t)(high << 4 | low);
-                i += 2;
-            }
-        }
-        int rc = buf_put_u8(b, c);
+        const int escaped = url_escape_at(wire, i);
+        int rc = buf_put_u8(b, escaped < 0 ? wire.data[i] : (uint8_t)escaped);
         if (rc < 0) return rc;
+        if (escaped >= 0) i += 2;
     }
     return 0;
 }

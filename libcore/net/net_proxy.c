@@ -1,12 +1,12 @@
 /* HTTP_PROXY, HTTPS_PROXY and NO_PROXY, read as Go's net/http reads them. */
 #include <arpa/inet.h>
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 
 #include "base/err.h"
 #include "base/text.h"
+#include "base/url.h"
 #include "net/route_int.h"
 
 enum { IP_BITS = 128, IPV4_BITS = 32 };
@@ -117,12 +117,9 @@ const char *net__proxy_choose(struct net_proxy_variables v, const struct net_add
 static void set_login(struct net_proxy *p, const char *text, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
-        bool escaped = text[i] == '%' && i + 2 < len && isxdigit((unsigned char)text[i + 1]) &&
-                       isxdigit((unsigned char)text[i + 2]);
-        uint64_t byte = (uint8_t)text[i];
-        if (escaped) (void)text_parse_uint(bytes_of(text + i + 1, 2), 16, &byte, NULL);
-        p->login[p->login_len++] = (uint8_t)byte;
-        i += escaped ? 2 : 0;
+        const int escaped = url_escape_at(bytes_of(text, len), i);
+        p->login[p->login_len++] = escaped < 0 ? (uint8_t)text[i] : (uint8_t)escaped;
+        if (escaped >= 0) i += 2;
     }
     if (memchr(text, ':', len) == NULL) p->login[p->login_len++] = ':';
 }

@@ -5,6 +5,7 @@
  * allows. Where Go's syntax of URIs and mailboxes has rare forms, they are refused here. */
 #include <arpa/inet.h>
 
+#include "base/url.h"
 #include "tls/chain_int.h"
 
 enum {
@@ -95,11 +96,8 @@ static bool split_mailbox(struct bytes s, struct bytes *local, struct bytes *dom
 
 static bool escapes_are_valid(struct bytes s)
 {
-    static const char HEX[] = "0123456789abcdefABCDEF";
     for (size_t i = 0; i < s.len; i++) {
-        if (s.data[i] != '%') continue;
-        if (i + 2 >= s.len || !is_one_of(s.data[i + 1], HEX) || !is_one_of(s.data[i + 2], HEX))
-            return false;
+        if (s.data[i] == '%' && url_escape_at(s, i) < 0) return false;
     }
     return true;
 }

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/text.h"
+#include "base/url.h"
 
 enum { CAUSE_BYTES_MAX = 128 };
 
@@ -75,14 +76,6 @@ bool v2_media_type_is(struct bytes header, const char *type)
 
 /* --- percent-encoding ------------------------------------------------------------------------- */
 
-static int hex_digit(struct bytes text, size_t at)
-{
-    int c = at < text.len ? text.data[at] : 0;
-    if (c >= '0' && c <= '9') return c - '0';
-    c |= 'a' - 'A';
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 static void refuse_escape(struct parser *p, struct bytes rest)
 {
     const struct alloc alloc = arena_alloc(p->arena);
@@ -105,13 +98,12 @@ static struct bytes unescape(struct parser *p, struct bytes text, uint8_t plus, 
     for (size_t at = 0; at < text.len; at++) {
         uint8_t c = text.data[at] == '+' ? plus : text.data[at];
         if (c == '%') {
-            int high = hex_digit(text, at + 1);
-            int low = hex_digit(text, at + 2);
-            if (high < 0 || low < 0) {
+            const int escaped = url_escape_at(text, at);
+            if (escaped < 0) {
                 refuse_escape(p, bytes_of(text.data + at, text.len - at));
                 break;
             }
-            c = (uint8_t)(high * 16 + low);
+            c = (uint8_t)escaped;
             at += 2;
         }
         out[len++] = c;

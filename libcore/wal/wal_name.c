@@ -2,6 +2,7 @@
  *
  * A segment is SEQ-INDEX.wal, both 16 hex digits when we write it. Upstream takes any name that ends in ".wal"
  * and starts with two hex numbers joined by "-"; so do we, and sort by name as it does. */
+#include <openssl/crypto.h>
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -10,21 +11,13 @@
 
 enum { HEX_DIGITS_MAX = 16 };
 
-static int hex_digit(char c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-    if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-    return -1;
-}
-
 /* Up to 16 hex digits; the number of them, 0 for none. */
 static size_t hex_parse(const char *text, uint64_t *out)
 {
     size_t n = 0;
     *out = 0;
-    while (n < HEX_DIGITS_MAX && hex_digit(text[n]) >= 0)
-        *out = *out << 4 | (uint64_t)hex_digit(text[n++]);
+    while (n < HEX_DIGITS_MAX && OPENSSL_hexchar2int((uint8_t)text[n]) >= 0)
+        *out = *out << 4 | (uint64_t)OPENSSL_hexchar2int((uint8_t)text[n++]);
     return n;
 }
 
