@@ -134,6 +134,14 @@ static void note_lease(struct plan *p, const struct pb_kv *put, int64_t stored, 
     }
 }
 
+/* A comparison on a range sees only the keys that exist, so only a comparison of its own shows that
+ * an unchanged key has been deleted. */
+static int keep(struct plan *p, const struct pb_kv *stored)
+{
+    const struct op op = {.key = stored->key, .revision = stored->mod_revision, .guard = OP_IF_AT};
+    return p->out.mode == WRITER_ATOMIC && !p->rules.dry_run ? writer_prefer(&p->out, &op) : 0;
+}
+
 static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_kv *wanted)
 {
     const struct plan_rules *r = &p->rules;
@@ -145,7 +153,7 @@ static int plan_put(struct plan *p, const struct pb_kv *stored, const struct pb_
                           bytes_eq(was.value, put.value);
     if (r->compares && r->guard == PLAN_IF_UNCHANGED && put.mod_revision != was.mod_revision)
         return note_conflict(p, &put, is_equal);
-    if (is_equal) return 0;
+    if (is_equal) return keep(p, &was);
     const int lives = r->leases == PLAN_LEASES_IF_ALIVE ? plan__lease_lives(p, put.lease) : 1;
     p->skipped += lives == 0;
     if (lives <= 0) return lives;

@@ -169,13 +169,19 @@ static int send_piece(struct writer *w, struct piece piece, bool *applied, struc
     return rc;
 }
 
-/* The limit on the size is the server's, or that of a gRPC message at either end. A revision can
- * also have a key twice: upstream lets a txn put a key that it deletes with --from-key. */
+/* The limit on the size is the server's, or that of a gRPC message at either end. */
+static bool is_too_large(int rc, enum grpc_code code)
+{
+    return rc == E_REQUEST_TOO_LARGE || rc == E_TOO_MANY_OPS ||
+           (code == GRPC_RESOURCE_EXHAUSTED && rc != E_QUOTA && rc != E_MEMORY_LIMIT);
+}
+
+/* A revision can have a key twice: upstream lets a txn put a key that it deletes with
+ * --from-key. */
 static bool may_split(const struct writer *w, int rc, enum grpc_code code)
 {
     if (w->mode != WRITER_ORDERED) return w->mode == WRITER_PARALLEL && key_write_refused(code);
-    return rc == E_REQUEST_TOO_LARGE || rc == E_TOO_MANY_OPS || rc == E_DUPLICATE_KEY ||
-           (code == GRPC_RESOURCE_EXHAUSTED && rc != E_QUOTA && rc != E_MEMORY_LIMIT);
+    return rc == E_DUPLICATE_KEY || is_too_large(rc, code);
 }
 
 /* Sends a batch in order, up to the first piece that fails. A refused piece is halved. */
@@ -204,6 +210,9 @@ static void send_in_pieces(struct writer_batch *k)
                     ? "another client wrote to these keys meanwhile; nothing was changed"
                     : "another client changed a key meanwhile; stop it and run this again");
             return;
+        } else if (w->optional_bytes > 0 && is_too_large(rc, st.code)) {
+            rest = bytes_of(rest.data + w->optional_bytes, rest.len - w->optional_bytes);
+            w->optional_bytes = 0;
         } else if (piece.count > 1 && may_split(w, rc, st.code)) {
             piece.count = (piece.count + 1) / 2;
             if (rc == E_TOO_MANY_OPS && w->mode == WRITER_PARALLEL) w->keys_max = piece.count;
@@ -466,6 +475,15 @@ int writer_require(struct writer *w, const struct op *op)
     int rc = make_space(w, 0);
     if (rc == 0) rc = op_put_guard(op, &w->filling->body);
     return rc < 0 ? writer_fail(w, CLI_ERROR, rc) : 0;
+}
+
+int writer_prefer(struct writer *w, const struct op *op)
+{
+    ASSERT(w->filling == NULL || w->filling->body.len == w->optional_bytes);
+    if (w->optional_bytes >= BATCH_BYTES) return w->rc;
+    const int rc = writer_require(w, op);
+    if (rc == 0) w->optional_bytes = w->filling->body.len;
+    return rc;
 }
 
 int writer_flush(struct writer *w)

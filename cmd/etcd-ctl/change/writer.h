@@ -54,7 +54,8 @@ struct writer {
     struct writer_batch *batches, *filling;
     struct map_bytes keys; /* of unfinished operations, to the end of the key's last one */
     size_t flight_count, flight_bytes, flight_bytes_max;
-    uint64_t signal_ns; /* when a signal was noticed; 0: none */
+    size_t optional_bytes; /* of the guards of writer_prefer(), with which the txn begins */
+    uint64_t signal_ns;    /* when a signal was noticed; 0: none */
 };
 
 /* `w` must not move. writer_deinit() drops what is not sent, and accepts a zeroed writer. */
@@ -67,6 +68,10 @@ int writer_add(struct writer *w, const struct op *op);
 
 /* Adds only the guard of `op` to the txn of WRITER_ATOMIC. */
 int writer_require(struct writer *w, const struct op *op);
+
+/* The same, but before any other call. These guards are left out if the server refuses the txn with
+ * them for its size, or for the number of its comparisons. */
+int writer_prefer(struct writer *w, const struct op *op);
 
 /* Sends what has been added, and waits for all responses. */
 int writer_flush(struct writer *w);

@@ -755,6 +755,20 @@ def extra_key_is_written(folder, column):
                    endpoint=relay.endpoint)
 
 
+def equal_key_is_deleted(folder, column):
+    """Another client deletes a key that needs no change, after the comparison. For --atomic."""
+    job = Job(folder, column, WANTED, STORED)
+    relay = at_first_write(job, lambda: job.member.ctl("del", "d/same"))
+    return ends_at({"changed": "old", "extra": "old"}, job, endpoint=relay.endpoint)
+
+
+def many_keys_are_equal(folder, column):
+    """A txn cannot compare them all. For --atomic, which succeeds all the same."""
+    equal = {str(n): "old" for n in range(200)}
+    job = Job(folder, column, {**WANTED, **equal}, {**STORED, **equal})
+    return ends_at(job.goal(), job)
+
+
 def new_name_is_written(folder, column):
     """As keys_are_renamed, but another client takes the name after the comparison."""
     job = Job(folder, column, {"added": "old"}, {"extra": "old"})
@@ -932,5 +946,6 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, filter_drops_a_line, key_is_u
            old_line_is_compacted, key_is_repeated, key_was_deleted, deletion_is_compacted,
            conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
            skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,
+           equal_key_is_deleted, many_keys_are_equal,
            response_is_lost, server_limits_txns, link_is_slow, reader_has_left, signal_arrives,
            on_a_terminal, power_is_lost)
