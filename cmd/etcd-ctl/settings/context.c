@@ -131,13 +131,15 @@ static void check_places(struct ctl *ctl, struct cli_call *call, const struct ct
 }
 
 /* An empty line is what a template leaves of an unset variable. */
-static void check_blank(struct ctl *ctl, struct context *c, struct bytes name)
+static int check_blank(struct context *c, struct bytes name, struct errmsg *em)
 {
     struct cli_table *t = NULL;
     const struct cli_flag *row = cli_flags_named(&c->flags, bytes_str("endpoints"), &t);
-    if (!c->blank || cli_flag_changed(t, row) || c->values.discovery_srv.len > 0) return;
-    cli_warn(&ctl->err, "ETCDCTL_ENDPOINTS is empty in context %s, so %s is used", cli_text(name),
-             cli_text(c->values.endpoints.items[0]));
+    if (!c->blank || cli_flag_changed(t, row) || c->values.discovery_srv.len > 0) return CLI_OK;
+    return cli_fail(em, CLI_BAD_ARGS,
+                    "ETCDCTL_ENDPOINTS is empty in context %s; list the endpoints there, or remove "
+                    "the line to use %s",
+                    cli_text(name), cli_text(c->values.endpoints.items[0]));
 }
 
 /* --- the run's context ------------------------------------------------------------------------ */
@@ -166,12 +168,13 @@ static unsigned replaced_kinds(const struct cli_table *t)
     return (kinds & (PLACE | USER | PASSWORD)) | (kinds & USER ? PASSWORD : 0);
 }
 
-static void take_over(struct ctl *ctl, struct cli_call *call, struct context *c)
+static int take_over(struct ctl *ctl, struct cli_call *call, struct context *c, struct errmsg *em)
 {
     struct cli_table *t = &call->flags.tables[CLI_OF_PROGRAM];
     check_places(ctl, call, &c->values);
     const unsigned replaced = replaced_kinds(t);
-    if ((replaced & PLACE) == 0) check_blank(ctl, c, ctl->globals.context);
+    const int status = (replaced & PLACE) == 0 ? check_blank(c, ctl->globals.context, em) : CLI_OK;
+    if (status != CLI_OK) return status;
     for (size_t i = 0; i < t->count; i++) {
         const struct cli_flag *row = &t->rows[i];
         if (!cli_flag_changed(&c->flags.tables[0], row) || cli_flag_changed(t, row) ||
@@ -180,6 +183,7 @@ static void take_over(struct ctl *ctl, struct cli_call *call, struct context *c)
         copy_value(&ctl->globals, c, row);
         t->changed |= UINT64_C(1) << i;
     }
+    return CLI_OK;
 }
 
 static struct bytes default_name(void)
@@ -209,8 +213,7 @@ int context_apply(struct ctl *ctl, struct cli_call *call, bool by_flag, struct e
     if (status == CLI_OK) status = load(ctl, &name, &c, em);
     if (status != CLI_OK || (by_default && is_for_another(ctl, call, &c))) return status;
     ctl->globals.context = name;
-    take_over(ctl, call, &c);
-    return CLI_OK;
+    return take_over(ctl, call, &c, em);
 }
 
 /* --- a second cluster ------------------------------------------------------------------------- */
@@ -237,8 +240,8 @@ int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, str
     const struct ctl run = *ctl;
     struct context c;
     int status = load(ctl, named ? &name : NULL, &c, em);
+    if (status == CLI_OK) status = check_blank(&c, name, em);
     if (status != CLI_OK) return status;
-    check_blank(ctl, &c, name);
     for (size_t i = 0; i < CTL_GLOBAL_ROWS; i++) {
         if (kind_of(&ctl_global_rows[i]) != 0) copy_value(&ctl->globals, &c, &ctl_global_rows[i]);
     }

@@ -38,11 +38,11 @@ logins() { metric 'grpc_server_started_total.*Authenticate'; }
     assert_equal "$(HOME=$PWD where --context ./c)" prod
 }
 
-@test "context: empty endpoints get a warning, unless something else names the cluster" {
+@test "context: empty endpoints are refused, unless something else names the cluster" {
     printf 'ETCDCTL_%s\n' ENDPOINTS= HEX=true >blank
     # A dry run connects to nothing.
-    run -0 etcd-ctl --context ./blank import --dry-run </dev/null
-    assert_line "Warning: ETCDCTL_ENDPOINTS is empty in context ./blank, so 127.0.0.1:2379 is used"
+    run -128 etcd-ctl --context ./blank import --dry-run </dev/null
+    assert_output --partial "Error: ETCDCTL_ENDPOINTS is empty in context ./blank"
     run -0 etcd-ctl --context ./blank --endpoints "$ENDPOINT" get where
     refute_output --partial "is empty"
     echo "ETCDCTL_ENDPOINTS=$ENDPOINT" >>blank

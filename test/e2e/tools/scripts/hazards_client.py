@@ -114,7 +114,7 @@ def member_lags(folder, column):
 
 
 def context_is_blank(folder, column):
-    """For all. The empty --cacert ends the command before it uses the default endpoint."""
+    """For all. Even without the refusal, the empty --cacert keeps it from the default endpoint."""
     Path(folder, "blank").write_text("ETCDCTL_ENDPOINTS=\nETCDCTL_HEX=true\n")
     sync = "import --prefix=d/ --sync"
     words = {**{name: " ".join(words) for name, words in READERS.items()},
