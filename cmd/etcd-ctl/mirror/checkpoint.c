@@ -2,7 +2,14 @@
  * prefixes that it is valid for.
  *
  * It is also written before the first copy. A restart then finishes the copy at the same revision,
- * and so sees the deletions that came after it. */
+ * and so sees the deletions that came after it.
+ *
+ * FILE.lineage has the destination's lineage, in hexadecimal. It is a file of its own because 0.7.0
+ * rejects a checkpoint with an unknown member. */
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+
 #include "base/json.h"
 #include "base/text.h"
 #include "mirror.h"
@@ -28,6 +35,37 @@ static int encode(const struct mirror *m, struct buf *out)
     return w.rc;
 }
 
+struct lineage_path {
+    char text[PATH_MAX + 1]; /* a name that is truncated is still too long */
+};
+
+static struct lineage_path lineage_path(const struct mirror *m)
+{
+    struct lineage_path path;
+    (void)snprintf(path.text, sizeof path.text, "%s.lineage", cli_text(m->v->checkpoint_file));
+    return path;
+}
+
+/* This comes after the checkpoint, which must first record that a copy is due. */
+static int save_lineage(struct mirror *m)
+{
+    char text[sizeof "0123456789abcdef\n"];
+    if (m->dest_lineage == m->saved_lineage) return 0;
+    (void)snprintf(text, sizeof text, "%016" PRIx64 "\n", m->dest_lineage);
+    const int rc = file_write_atomic(os_disk(), lineage_path(m).text, bytes_str(text), 0600, m->em);
+    if (rc == 0) m->saved_lineage = m->dest_lineage;
+    return rc;
+}
+
+/* A lineage that is absent or damaged stays unknown. */
+static void load_lineage(struct mirror *m, struct buf *text)
+{
+    buf_reset(text);
+    if (file_read_all(os_disk(), lineage_path(m).text, text, NULL) == 0)
+        (void)text_parse_uint(text_trim(buf_bytes(text)), 16, &m->saved_lineage, NULL);
+    m->dest_lineage = m->saved_lineage;
+}
+
 int mirror_save(struct mirror *m)
 {
     struct buf text;
@@ -39,7 +77,7 @@ int mirror_save(struct mirror *m)
                                m->em);
     buf_deinit(&text);
     if (rc == 0) m->saved = m->revision;
-    return rc;
+    return rc < 0 ? rc : save_lineage(m);
 }
 
 /* The members from CLUSTER on are strings, and identify the mirror. */
@@ -120,6 +158,7 @@ int mirror_load(struct mirror *m)
     int rc = file_read_all(os_disk(), cli_text(m->v->checkpoint_file), &text, &why);
     if (rc < 0 && rc != E_NOENT) *m->em = why;
     if (rc == 0) rc = decode(m, buf_bytes(&text));
+    if (rc == 0) load_lineage(m, &text);
     buf_deinit(&text);
     return rc == E_NOENT ? 0 : rc;
 }

@@ -174,7 +174,7 @@ static int follow_for_ever(struct mirror *m)
     int rc = 0;
     while (rc == 0 && (rc = read_dest_revision(m)) == 0) {
         rc = mirror_follow(m, INT64_MAX);
-        if (m->dest_went_back) note_loss(m, "went back to an earlier revision");
+        if (m->dest_went_back) note_loss(m, "was restored, or went back to an earlier revision");
         if (rc < 0 && m->copying) (void)mirror_save(m);
         if ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
             ctl_forget_error(m->ctl, m->em);
@@ -204,10 +204,18 @@ static int prepare(struct mirror *m, int64_t *current)
     return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;
 }
 
+static int check_destination(struct mirror *m)
+{
+    if (mirror_dest_was_restored(m) && !m->copying && !m->v->delete_extra)
+        note_loss(m, "was restored");
+    return mirror_check_loop(m);
+}
+
 static int run(struct mirror *m)
 {
     int64_t current = 0;
     int rc = prepare(m, &current);
+    if (rc == 0) rc = check_destination(m);
     if (rc == 0) rc = begin(m, current);
     if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
     if (rc == 0) return CLI_OK;

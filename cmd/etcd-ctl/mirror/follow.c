@@ -24,6 +24,7 @@ struct following {
     int64_t until;
     struct follower source;
     uint64_t heard_ns, saved_ns;
+    uint64_t checked_ns; /* the last check of the destination's lineage */
 };
 
 /* Sends a revision, and checks that the destination's own revision has not fallen. */
@@ -42,7 +43,8 @@ static int flush(struct mirror *m, bool has_put)
 static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *r)
 {
     struct mirror *m = f->m;
-    int rc = 0;
+    int rc = mirror_check_loop(m);
+    if (rc < 0) return rc;
     if (r->events[0]->kv->mod_revision <= m->revision) { /* a notice has overtaken them */
         m->revision = r->events[0]->kv->mod_revision - 1;
         rc = mirror_save(m);
@@ -224,15 +226,25 @@ static int step(struct following *f)
     return rc;
 }
 
+/* A restore raises the revision by default, so the responses to writes do not show it. */
+static void check_lineage(struct following *f)
+{
+    struct mirror *m = f->m;
+    if (m->v->once || m->trial != NULL || ctl_now_ns() - f->checked_ns < TICK_NS) return;
+    m->dest_went_back |= mirror_dest_was_restored(m);
+    f->checked_ns = ctl_now_ns();
+}
+
 static int keep_following(struct following *f)
 {
     struct mirror *m = f->m;
     int rc = 0;
     while (rc == 0 && m->revision < f->until) {
         rc = step(f);
-        if (m->dest_went_back) break; /* before the checkpoint claims that it is complete */
         bool idle = rc == E_AGAIN;
         if (idle) rc = 0;
+        if (rc == 0) check_lineage(f);
+        if (m->dest_went_back) break; /* before the checkpoint claims that it is complete */
         mirror_report(m);
         if (rc == 0 && m->v->once && ctl_now_ns() - f->heard_ns > m->timeout_ns) {
             rc = E_DEADLINE_EXCEEDED;

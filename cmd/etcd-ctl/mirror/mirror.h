@@ -1,5 +1,6 @@
 /* The parts of make-mirror: writing to the destination (write.c), following the source
- * (follow.c) and the checkpoint file (checkpoint.c). One thread.
+ * (follow.c), recognizing the destination (dest.c) and the checkpoint file (checkpoint.c). One
+ * thread.
  *
  * Unless noted, functions return 0 or an error with its text in `m->em`. */
 #ifndef ETCD_CTL_MIRROR_H
@@ -39,6 +40,11 @@ struct mirror {
      * checkpoint keeps that, since the source's revision may pass the mirror's again. */
     bool source_went_back;
     int64_t saved; /* the revision in the checkpoint file */
+    /* Of the destination, when it was last seen, and as the file beside the checkpoint has it.
+     * 0: not known. */
+    uint64_t dest_lineage, saved_lineage;
+    bool hides_lineage; /* the destination denies its status to this user */
+    bool is_apart;      /* the destination's keys are known not to be among the source's */
 
     struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
 
@@ -90,10 +96,19 @@ int mirror_check_loss(struct mirror *m, int64_t current);
  * another cluster, which `m->source_id` then names; others. */
 int mirror_follow(struct mirror *m, int64_t until);
 
+/* --- dest.c --- */
+
+/* Fails with E_INVAL if the mirror would read its own writes. While the destination has no keys,
+ * that cannot be told, so call this before each write. It is free once `is_apart` is set. */
+int mirror_check_loop(struct mirror *m);
+/* Updates `dest_lineage`, and returns whether it was another one. A destination that does not tell
+ * counts as unchanged. */
+bool mirror_dest_was_restored(struct mirror *m);
+
 /* --- checkpoint.c; both do nothing without --checkpoint-file --- */
 
-/* Sets `revision`, `copying`, `source_went_back` and `saved` if the file exists. Errors: E_INVAL it
- * is another mirror's, or not a checkpoint. */
+/* Sets `revision`, `copying`, `source_went_back`, `saved` and both lineages if the file exists.
+ * Errors: E_INVAL it is another mirror's, or not a checkpoint. */
 int mirror_load(struct mirror *m);
 /* Replaces the file, durably. */
 int mirror_save(struct mirror *m);

@@ -4,7 +4,7 @@ import os
 import shutil
 
 from cluster import upstream
-from disks import copy_tree
+from disks import copy_tree, revision
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from keys import fill
 from ports import free_port
@@ -290,6 +290,64 @@ def refusals_write_nothing(folder):
     expect(values(p.source), {"p/a": "v", "p/b": "v"})
 
 
+def does_not_read_its_own_writes(folder):
+    p = Pair(folder)
+    p.dest = p.source
+    empty = Background(*p.command("--prefix=p/"))
+    until(lambda: "mvcc_watcher_total 1\n" in p.source.http("/metrics")[2], "the watch")
+    last = put(p.source, "p/a")
+    status, errors = empty.wait()
+    expect(status, 1)
+    expect_in("would read its own writes", errors)
+    for flags in ((), ("--prefix=p/", p.checkpoint), ("--rev=2",)):
+        refused(1, "would read its own writes", *p.command(*flags))
+    expect((revision(p.source), p.source.ctl("lease", "list")), (last, "found 0 leases\n"))
+    refused(1, "would read its own writes", *p.command("--prefix=p/", "--dest-prefix=p/copy/"))
+    expect(values(p.source), {"p/a": "v", "p/copy/a": "v"})
+
+
+def a_twin_of_the_source_is_another_cluster(folder):
+    """It has the same ID, keys and revisions."""
+    p = Pair(folder)
+    put(p.source, "a")
+    for side in (p.source, p.dest):
+        side.stop()
+    copy_tree(p.source.data, p.dest.data)
+    for side in (p.source, p.dest):
+        side.start()
+    Background(*p.command())
+    until(lambda: revision(p.dest) > 2, "the copy")
+    put(p.source, "b")
+    p.wait_for({"a": "v", "b": "v"})
+
+
+def a_restored_destination_is_copied_again(folder):
+    """The restore keeps the cluster ID, and raises the revision."""
+    p = Pair(folder)
+    put(p.source, "old")
+    p.once(p.checkpoint)
+    p.dest.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
+
+    def restore():
+        url = f"http://127.0.0.1:{p.dest.peer_port}"
+        p.dest.kill()
+        shutil.rmtree(p.dest.data)
+        run("etcd-utl", "snapshot", "restore", f"{folder}/backups", f"--data-dir={p.dest.data}",
+            f"--name={p.dest.name}", f"--initial-cluster={p.dest.name}={url}",
+            f"--initial-advertise-peer-urls={url}")
+        p.dest.start()
+
+    put(p.source, "lost")
+    p.once(p.checkpoint)
+    restore()
+    Background(*p.command(p.checkpoint))
+    p.wait_for({"old": "v", "lost": "v"})
+    last = put(p.source, "lost again")
+    until(lambda: p.saved()["revision"] == last, "the checkpoint")
+    restore()
+    p.wait_for(values(p.source))
+
+
 def logs_in_at_the_destination(folder):
     p = Pair(folder)
     put(p.source, "a")
@@ -309,7 +367,8 @@ def add(tap):
                  a_restored_source_is_noticed, refusals_write_nothing, logs_in_at_the_destination,
                  a_revision_is_split_only_if_it_is_too_large, a_limit_stops_a_running_mirror,
                  a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
-                 once_waits_for_the_events_of_its_backlog):
+                 once_waits_for_the_events_of_its_backlog, does_not_read_its_own_writes,
+                 a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
                  a_revision_may_have_a_key_twice):
