@@ -78,7 +78,7 @@ static size_t admit_events(struct watching *w, const Etcdserverpb__WatchResponse
 static int show(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
     Etcdserverpb__WatchResponse r = *w->follower.response;
-    struct watch_delivery d = {.target = t, .cluster_id = w->follower.cluster_id};
+    struct watch_delivery d = {.target = t, .cluster = {w->follower.cluster_id, w->follower.known}};
     bool by_user = r.watch_id == -1 ? w->follower.watch.progress_interval_ns == 0
                                     : t->progress_notify;
     d.is_notice = r.n_events == 0 && !r.canceled && r.header->revision != 0;
@@ -290,7 +290,7 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     arena_init(&w.arena, ctl->arena.alloc, SIZE_MAX / 2);
     follow_init(&w.follower, ctl);
-    w.follower.known = w.output.resume.revision;
+    w.follower.known = w.output.resume.is_awaited ? 0 : w.output.resume.revision;
     w.follower.cluster_id = w.output.resume.cluster_id;
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
     w.follower.watch.ends_without_leader = ctl->globals.endpoints.count == 1;

@@ -25,7 +25,7 @@ static int run_commands(struct watch_output *o, const struct watch_delivery *d,
     for (size_t i = 0; command->count > 0 && i < r->n_events && status == CLI_OK; i++) {
         status = watch_run(o->ctl, command, r->events[i]);
         if (status == CLI_OK && watch_ends_revision(r, i))
-            status = resume_save(&o->resume, d->cluster_id, revision_of(r->events[i]), em);
+            status = resume_save(&o->resume, d->cluster, revision_of(r->events[i]), em);
     }
     return status;
 }
@@ -45,10 +45,10 @@ static int deliver(struct watch_output *o, const struct watch_delivery *d,
     int status = CLI_OK;
     /* Takes back a progress notice that has overtaken these events, as one of upstream 3.4 can. */
     if (r->n_events > 0 && revision_of(r->events[0]) <= o->resume.revision)
-        status = resume_save(&o->resume, d->cluster_id, revision_of(r->events[0]) - 1, em);
+        status = resume_save(&o->resume, d->cluster, revision_of(r->events[0]) - 1, em);
     if (status == CLI_OK && d->prints) status = print_response(o->ctl, r, d->is_notice, em);
     if (status == CLI_OK) status = run_commands(o, d, r, em);
-    return status != CLI_OK ? status : resume_save(&o->resume, d->cluster_id, d->position, em);
+    return status != CLI_OK ? status : resume_save(&o->resume, d->cluster, d->position, em);
 }
 
 static int deliver_record(void *arg, struct bytes record)

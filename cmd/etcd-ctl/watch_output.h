@@ -19,7 +19,7 @@
 /* What to do with one response. */
 struct watch_delivery {
     const struct watch_target *target; /* borrowed until it is delivered */
-    uint64_t cluster_id;
+    struct resume_cluster cluster;
     int64_t position; /* for the resume file afterwards; 0: none */
     bool prints, is_notice;
 };

@@ -1,8 +1,9 @@
-/* The resume file and its identity. That is one line of five hexadecimal numbers of 16 digits:
+/* The resume file and its identity. That is one line of six hexadecimal numbers of 16 digits:
  *
  *   the cluster ID; a checksum of the range;
  *   the revision that the file had, and the one that it was about to get;
- *   0, or the file's modification time when a watch refused it in another cluster.
+ *   0, or the file's modification time when a watch refused it in another cluster;
+ *   0, or the revision again if it stands for a --rev that the cluster had not reached.
  *
  * The identity does not apply to a file that a script has written since, which these revisions and
  * this time reveal. Otherwise a script that starts over in another cluster would never succeed. */
@@ -36,13 +37,14 @@ static int open_identity(const struct resume *r, int flags)
     return unlink(path) < 0 && errno != ENOENT ? -1 : open(path, flags | O_EXCL | O_CLOEXEC, 0644);
 }
 
-/* An identity that is absent or damaged stays unknown. */
+/* An identity that is absent or damaged stays unknown. That of 0.7.0 lacks the last number. */
 static void read_identity(struct resume *r)
 {
     uint8_t text[IDENTITY_BYTES];
     const int fd = open_identity(r, O_RDONLY);
-    bool valid = fd >= 0 && read(fd, text, sizeof text) == sizeof text;
-    for (size_t i = 0; i < RESUME_FIELDS && valid; i++) {
+    const ssize_t count = fd < 0 ? 0 : read(fd, text, sizeof text) / (DIGITS + 1);
+    bool valid = count >= RESUME_AWAITED;
+    for (ssize_t i = 0; i < count && valid; i++) {
         const struct bytes digits = bytes_of(text + i * (DIGITS + 1), DIGITS);
         valid = text_parse_uint(digits, 16, &r->identity[i], NULL) == 0;
     }
@@ -98,6 +100,7 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
         if ((revision == id[RESUME_OLD] || revision == id[RESUME_NEW]) &&
             (id[RESUME_REFUSED] == 0 || id[RESUME_REFUSED] == modified_ns(r))) {
             r->cluster_id = id[RESUME_CLUSTER];
+            r->is_awaited = revision == id[RESUME_AWAITED];
             if (range != id[RESUME_RANGE])
                 cli_warn(r->warnings, USED_ELSEWHERE, r->path, "other keys");
         }
@@ -106,16 +109,25 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
     return status;
 }
 
-int resume_save(struct resume *r, uint64_t cluster_id, int64_t revision, struct errmsg *em)
+static void warn_of_move(const struct resume *r)
+{
+    if (r->identity[RESUME_REFUSED] == 0 && r->identity[RESUME_CLUSTER] != 0)
+        cli_warn(r->warnings, USED_ELSEWHERE, r->path, "another cluster");
+}
+
+int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revision,
+                struct errmsg *em)
 {
     uint64_t *id = r->identity;
     char text[FILE_BYTES_MAX];
     if (r->path == NULL || revision <= 0) return CLI_OK;
-    const bool moved = id[RESUME_CLUSTER] != cluster_id;
-    if (revision == r->revision && r->is_saved && !moved) return CLI_OK;
-    if (moved && id[RESUME_REFUSED] == 0 && id[RESUME_CLUSTER] != 0 && cluster_id != 0)
-        cli_warn(r->warnings, USED_ELSEWHERE, r->path, "another cluster");
-    id[RESUME_CLUSTER] = cluster_id;
+    const bool moved = id[RESUME_CLUSTER] != cluster.id;
+    const uint64_t awaited = revision > cluster.reached ? (uint64_t)revision : 0;
+    if (revision == r->revision && r->is_saved && !moved && awaited == id[RESUME_AWAITED])
+        return CLI_OK;
+    if (moved && cluster.id != 0) warn_of_move(r);
+    id[RESUME_CLUSTER] = cluster.id;
+    id[RESUME_AWAITED] = awaited;
     id[RESUME_OLD] = (uint64_t)r->revision;
     id[RESUME_NEW] = (uint64_t)revision;
     id[RESUME_REFUSED] = 0;

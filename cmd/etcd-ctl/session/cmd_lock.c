@@ -49,6 +49,7 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
     struct supervisor v = {.session = s};
     int status = start_command(&v, s, c, call, em);
     if (status != CLI_OK) return contend_release(s, c, status, em);
+    if (kills) supervise_bind(&v);
     contend_guard(s, c);
     await_command(&v, kills);
     const int end = v.descendants.status;

@@ -1,6 +1,7 @@
 /* The command of `lock` and `register`; see supervise.h. */
 #include "supervise.h"
 
+#include <fcntl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -20,6 +21,19 @@ int supervise_start(struct supervisor *v, struct session *session, const struct 
     descendants_init(&v->descendants);
     return child_start(command, variables, shares_input ? &ours : NULL, &v->descendants.command,
                        em);
+}
+
+/* posix_spawn() cannot set PR_SET_PDEATHSIG. But whichever end of a pipe is closed first at our
+ * exit, the other end signals its owner (fcntl(2), "Managing signals"). */
+void supervise_bind(const struct supervisor *v)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) < 0) return;
+    for (size_t i = 0; i < 2; i++) {
+        if (fcntl(ends[i], F_SETOWN, v->descendants.command) == 0 &&
+            fcntl(ends[i], F_SETSIG, SIGTERM) == 0)
+            (void)fcntl(ends[i], F_SETFL, O_ASYNC);
+    }
 }
 
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)

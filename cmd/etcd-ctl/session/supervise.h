@@ -17,6 +17,10 @@ struct supervisor {
 int supervise_start(struct supervisor *v, struct session *session, const struct cli_words *command,
                     char *const *variables, bool shares_input, struct errmsg *em);
 
+/* Has the kernel send SIGTERM to the command when this process ends, even by SIGKILL. Does nothing
+ * where that is impossible. Keeps two descriptors for good. */
+void supervise_bind(const struct supervisor *v);
+
 /* As session_wait(), and passes a signal on to the command. */
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns);
 

@@ -9,7 +9,7 @@ from cluster import QUICK_ELECTIONS, Cluster, upstream
 from deliver import fill
 from disks import revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
-from hazards_read import Following, another_cluster, ctl, started
+from hazards_read import Following, another_cluster, await_watchers, ctl, started
 
 
 def a_script_may_replace_the_resume_file(folder):
@@ -39,6 +39,36 @@ def a_script_may_replace_the_resume_file(folder):
     expect(watch(second), (0, "4\n", ""), "a file of an earlier release")
     path.unlink()
     expect(watch(first, "--rev=2"), (0, "2\n", ""))
+
+
+def a_future_revision_is_no_restore(folder):
+    m, path = started(folder, "member"), Path(folder, "rev")
+    words = ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, "watch", "key", "--count=1",
+             f"--resume-file={path}"]
+    first = Background(folder, [*words, "--rev=4"])
+    until(path.exists, "the resume file")
+    first.kill()
+    await_watchers(m, 0)
+    second = Background(folder, words)
+    until(lambda: second.child.poll() is not None or Path(f"{path}.identity").read_text()
+          .split()[2] == f"{3:016x}", "the second watch")
+    for value in "abc":  # at the revisions 2 to 4
+        m.ctl("put", "key", value)
+    expect((second.child.wait(DEADLINE_S), path.read_text()), (0, "4\n"), second.output())
+    expect_in("key\nc\n", second.output())
+
+
+def a_killed_lock_ends_its_command(folder):
+    m = Member(folder).start()
+    script = "trap 'echo ended; kill $!; exit' TERM; sleep 600 & echo started; wait"
+    holder = Background(folder, ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, "lock", "l",
+                                 "--", "sh", "-c", script])
+    holder.wait_for("started")
+    fds = Path(f"/proc/{holder.child.pid}/fdinfo")
+    until(lambda: sum(bool(int(fd.read_text().split()[3], 8) & os.O_ASYNC)
+                      for fd in fds.iterdir()) == 2, "the lock has bound its command")
+    holder.child.kill()
+    until(lambda: "ended" in holder.output(), "the end of the command")
 
 
 def a_plain_watch_continues_in_another_cluster(folder):
@@ -114,7 +144,8 @@ def try_ends_without_a_majority(folder):
 def add(tap):
     for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
-                 try_ends_without_a_majority):
+                 try_ends_without_a_majority, a_future_revision_is_no_restore,
+                 a_killed_lock_ends_its_command):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     tap.long_case("following: a large export streams", a_large_export_streams)
     command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]
