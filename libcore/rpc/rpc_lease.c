@@ -369,6 +369,16 @@ static void answer_left(struct rpc_call *c)
     }
 }
 
+/* Upstream's leader answers without checking that it still leads. After a linearizable read, this
+ * member knows one that has led since the call began. A member that has stepped aside could not
+ * finish that read. */
+static bool must_find_leader(const struct rpc_call *c)
+{
+    const struct node_status *node = c->t->member->node;
+    return node != NULL && c->id.admitted_in < RPC_FROZEN && !atomic_load(&node->leader) &&
+           atomic_load(&node->health.other_members) > 0 && !atomic_load(&node->health.quick_voters);
+}
+
 void rpc__lease_time_to_live(struct rpc_call *c, struct bytes msg)
 {
     const Etcdserverpb__LeaseTimeToLiveRequest *q =
@@ -378,6 +388,9 @@ void rpc__lease_time_to_live(struct rpc_call *c, struct bytes msg)
         rpc__fail(c, E_STEPPED_ASIDE);
         return;
     }
+    const int rc = must_find_leader(c) ? rpc__catch_up(c, msg) : 0;
+    if (rc < 0) rpc__fail(c, rc);
+    if (rc != 0) return;
     const struct node_lease_question what = {
         .ask = NODE_LEASE_LEFT, .id = q->id, .keys = q->keys, .auth_stamp = rpc__auth_stamp(c->t)};
     ask_question(c, &what, answer_left);

@@ -327,6 +327,32 @@ static void what_is_left_is_told(void **state)
     end(&w);
 }
 
+static void beside_upstream_a_read_first_finds_the_leader(void **state)
+{
+    static struct node_status node;
+    for (int quick = 0; quick < 2; quick++) {
+        struct world w;
+        begin(&w);
+        atomic_store(&node.health.other_members, 2);
+        atomic_store(&node.health.quick_voters, quick);
+        w.member.node = &node;
+        start(&w, &one, "LeaseTimeToLive", GRPC_UNARY);
+        send_id(&one, 2);
+        grpc_client_half_close(one.call);
+        exchange(&w);
+        if (!quick) {
+            assert_int_equal(w.asked[0]->ask, RPC_ASK_READ);
+            give_back(&w, 0, 0);
+            exchange(&w);
+        }
+        assert_int_equal(question(&w, 0)->id, 2);
+        give_back(&w, 0, 0);
+        exchange(&w);
+        assert_true(one.over);
+        end(&w);
+    }
+}
+
 static void only_a_lease_that_is_gone_has_a_negative_ttl(void **state)
 {
     static const uint8_t OVERDUE[] = {0x10, 2, 0x20, 10};
@@ -380,6 +406,7 @@ int main(void)
         cmocka_unit_test(many_ahead_are_held_back_and_all_answered),
         cmocka_unit_test(a_stop_ends_streams_after_their_answers),
         cmocka_unit_test(what_is_left_is_told),
+        cmocka_unit_test(beside_upstream_a_read_first_finds_the_leader),
         cmocka_unit_test(only_a_lease_that_is_gone_has_a_negative_ttl),
         cmocka_unit_test(the_list_has_the_soonest_first),
     };
