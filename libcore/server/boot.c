@@ -125,6 +125,22 @@ static int check_writable(const struct server *s, struct errmsg *em)
     return 0;
 }
 
+static struct bytes without_final_slashes(const char *path)
+{
+    struct bytes text = bytes_str(path);
+    while (text.len > 0 && text.data[text.len - 1] == '/')
+        text.len--;
+    return text;
+}
+
+/* A start would create the directory `member` first, and then find it in the way of the WAL. */
+static int check_wal_is_apart(const struct datadir *d, struct errmsg *em)
+{
+    if (!bytes_eq(without_final_slashes(d->wal), without_final_slashes(d->root))) return 0;
+    errmsg_set(em, "%s is the data directory; give --wal-dir a directory of its own", d->wal);
+    return E_CONFIG;
+}
+
 /* A wrong --wal-dir makes a member look new. With --auto-rejoin, the lobby decides about that. */
 static int check_without_wal(struct server *s, struct errmsg *em)
 {
@@ -146,6 +162,8 @@ int server__boot_check(struct server *s, struct errmsg *em)
     int rc = check_writable(s, em);
     if (rc == 0) rc = look(s, &st, em);
     if (rc == 0 && !st.wal_exists) rc = check_without_wal(s, em);
+    if (rc == 0 && !st.wal_exists) rc = check_wal_is_apart(&s->dir, em);
+    if (rc == 0 && !s->rejoin.may_ask) rc = server__check_peers_named(s, &st.first, em);
     arena_deinit(&st.arena);
     return rc;
 }

@@ -125,6 +125,9 @@ int server__first_cluster(const struct server *s, struct arena *arena, struct fi
 
 /* Returns true for --initial-cluster-state=existing. */
 bool server__joins(const struct config *c);
+/* Errors: E_CONFIG the member is to join a cluster, but `first` has no other member to ask. */
+int server__check_peers_named(struct server *s, const struct first_cluster *first,
+                              struct errmsg *em);
 /* Without a WAL: checks with the other members that this one may bootstrap, or learns its IDs and
  * peers from them to join. Blocks. Errors: E_CONFIG, E_EXIST, E_UNSUPPORTED, E_NOMEM. */
 int server__ask_cluster(struct server *s, struct errmsg *em);

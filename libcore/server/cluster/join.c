@@ -184,9 +184,29 @@ static int match_members(struct joiner *j, struct errmsg *em)
 }
 
 /* A member that has not applied the addition yet gives a list that does not match: try the next. */
+static int refuse_without_peers(struct server *s, const char *why, struct errmsg *em)
+{
+    server__advise(s, "start-peers,list-peers,found");
+    errmsg_set(em,
+               "cannot fetch cluster info from peer urls: could not retrieve cluster information "
+               "from the given URLs (%s); check that the other members run and are in "
+               "--initial-cluster, or use --initial-cluster-state=new for a new cluster; "
+               "see \"Adding a member\" in running.md",
+               why);
+    return E_CONFIG;
+}
+
+int server__check_peers_named(struct server *s, const struct first_cluster *first,
+                              struct errmsg *em)
+{
+    if (!server__joins(s->config) || first->count != 1) return 0;
+    return refuse_without_peers(s, "--initial-cluster names no other member", em);
+}
+
 static int find_cluster(struct joiner *j, struct errmsg *em)
 {
-    struct errmsg why = {"--initial-cluster names no other member"};
+    struct errmsg why = {""};
+    if (server__check_peers_named(j->s, &j->local, em) < 0) return E_CONFIG;
     int rc = E_NOTFOUND;
     for (size_t i = 0; i < j->local.count && rc < 0; i++) {
         if (j->local.members[i].id == j->local.own_id) continue;
@@ -194,15 +214,7 @@ static int find_cluster(struct joiner *j, struct errmsg *em)
             rc = match_members(j, em);
     }
     if (rc == 0) server__advise(j->s, NULL);
-    if (rc != E_NOTFOUND) return rc;
-    server__advise(j->s, "start-peers,list-peers,found");
-    errmsg_set(em,
-               "cannot fetch cluster info from peer urls: could not retrieve cluster information "
-               "from the given URLs (%s); check that the other members run and are in "
-               "--initial-cluster, or use --initial-cluster-state=new for a new cluster; "
-               "see \"Adding a member\" in running.md",
-               why.text);
-    return E_CONFIG;
+    return rc != E_NOTFOUND ? rc : refuse_without_peers(j->s, why.text, em);
 }
 
 static bool downgrade_enabled(struct server *s, const struct membership *members)

@@ -85,6 +85,8 @@ def table(folder):
         (f"--data-dir={folder}/old", "proxy"),
         (f"--data-dir={folder}/restoring", "has not finished"),
         (f"--wal-dir={folder}/ca", "give --wal-dir a directory of its own"),
+        ("--data-dir={d}/both --wal-dir={d}/both/", "give --wal-dir a directory of its own"),
+        ("--initial-cluster-state=existing", "--initial-cluster names no other member"),
         (f"--initial-cluster=other={peer}", "couldn't find local name"),
         (f"--initial-cluster=default={peer}", "but missing from"),
         ("--initial-cluster=default", "for flag -initial-cluster"),
