@@ -47,24 +47,37 @@ static int wal_is_whole(const struct storage *s, bool *whole, struct errmsg *em)
     return rc > 0 || has_gap || rc == E_CORRUPT || rc == E_EOF ? 0 : rc;
 }
 
-static int refuse_lost(struct storage_start *st, const char *why, struct errmsg *em)
+/* Gives the next step, which must fit into a message beside the cause. */
+static struct errmsg advise_on_loss(struct storage_start *st)
 {
+    enum { NAMED_PATHS_BYTES_MAX = 200 };
     const struct storage *s = &st->storage;
-    st->advice_code = "keep,replace,restore";
-    errmsg_set(em,
-               "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
-               "enough to rebuild it; if other members serve, replace this one; "
-               "otherwise keep the data directory, and restore a backup",
-               s->dir->db, why[0] != '\0' ? why : "no such file", s->dir->wal);
+    const bool fits = strlen(s->dir->root) + strlen(s->dir->wal) <= NAMED_PATHS_BYTES_MAX;
+    struct errmsg next = {"if other members serve, replace this one; otherwise keep the data "
+                          "directory, and restore a backup"};
     struct disk_stat ignored;
+    st->advice_code = "keep,replace,restore";
     if (s->opts->disk->stat(s->opts->disk->arg, s->dir->db, &ignored) >= 0) {
         st->advice_code = "keep,replace,rescue";
-        errmsg_set(em,
+        errmsg_set(&next,
                    "%s, or the intact rows, which `etcd-utl snapshot save FILE --skip-damaged "
                    "--data-dir %s --wal-dir %s` saves",
-                   em->text, s->dir->root, s->dir->wal);
+                   next.text, fits ? s->dir->root : "DIR", fits ? s->dir->wal : "WAL_DIR");
     }
-    errmsg_set(em, "%s; see \"A damaged WAL or store\" in recovery.md", em->text);
+    errmsg_set(&next, "%s; see \"A damaged WAL or store\" in recovery.md", next.text);
+    return next;
+}
+
+static int refuse_lost(struct storage_start *st, const char *why, struct errmsg *em)
+{
+    const struct datadir *d = st->storage.dir;
+    const struct errmsg next = advise_on_loss(st);
+    errmsg_set(em,
+               "the store %s is missing or damaged (%s) and the WAL in %s is not complete "
+               "enough to rebuild it",
+               d->db, why[0] != '\0' ? why : "no such file", d->wal);
+    errmsg_set(em, "%.*s; %s", (int)(ERRMSG_BYTES_MAX - sizeof "; " - strlen(next.text)), em->text,
+               next.text);
     return E_CORRUPT;
 }
 

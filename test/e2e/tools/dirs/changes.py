@@ -76,6 +76,10 @@ def a_rebuild_does_not_undo_a_compaction(folder):
         utl("migrate", "--data-dir", member.data, "--to-storage", storage)
     os.unlink(db(member))
     expect_in("not complete enough to rebuild", member.fails()[1])
+    deep = os.path.join(folder, *["d" * 100] * 4)
+    os.renames(member.data, deep)
+    member.data = deep
+    expect_in("in recovery.md", member.fails()[1], "the end of the advice, after a long path")
 
 
 def a_replay_repeats_a_compaction(folder):
