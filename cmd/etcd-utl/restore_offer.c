@@ -1,6 +1,7 @@
 /* The commands that a restore prints when the user has to choose, ready to paste into a shell. */
 #include <inttypes.h>
 
+#include "backup/archive.h"
 #include "backup/clock.h"
 #include "restore_source.h"
 
@@ -59,6 +60,9 @@ static void describe(const struct restore_source *s, struct backup_option option
         cli_printf(out, " of %s (%" PRId64 " key%s at revision %" PRId64 ")",
                    backup_time_text(m->taken.time_ms).text, m->content.keys,
                    m->content.keys == 1 ? "" : "s", m->content.revision);
+    int64_t end = 0;
+    if (s->replay_flag != NULL && backup_archive_end(&s->archive, &end, NULL) == 0)
+        cli_printf(out, ", using an archive that ends at index %" PRId64 ",", end);
     cli_printf(out, " %s", to_end ? "replayed to the archive's end" : REPLAYS[option.replay]);
     if (m != NULL && m->filtered)
         cli_printf(out, ", undo the filter of %s and pipe the result into", m->file);

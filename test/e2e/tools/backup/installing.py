@@ -431,6 +431,7 @@ def a_repeated_replay_offers_both_archives(folder):
             found += [run("etcd-utl", "get", f"{folder}/again/default", "key").stdout[4:7]]
             shutil.rmtree(f"{folder}/again")
         expect(found, wanted, log)
+        expect(len(re.findall(r"an archive that ends at index \d+,", log)), 1, log)
 
 
 def a_new_machine_needs_empty(folder):
