@@ -5,11 +5,12 @@
 
 #include "base/bytes.h"
 #include "etcdserverpb.pb-c.h"
+#include "pb/pack.h"
 
 static inline Etcdserverpb__Compare pb_modified_at(struct bytes key, int64_t revision)
 {
     Etcdserverpb__Compare c = ETCDSERVERPB__COMPARE__INIT;
-    c.key = (ProtobufCBinaryData){key.len, (uint8_t *)(uintptr_t)key.data};
+    c.key = pb_binary(key);
     c.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
     c.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
     c.mod_revision = revision;

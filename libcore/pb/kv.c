@@ -1,8 +1,10 @@
-/* KeyValue, Lease and AlarmMember by hand. */
+/* KeyValue and Lease by hand, because a store has millions of them; and AlarmMember. */
 #include "pb/kv.h"
 
 #include "base/err.h"
+#include "etcdserverpb.pb-c.h"
 #include "pb/pb_int.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 
 /* ---- the rules of proto3: a zero is left out ------------------------------------------------------- */
@@ -101,22 +103,16 @@ int pb_lease_decode(struct bytes in, struct pb_lease *out)
 
 uint8_t *pb_alarm_write(const struct pb_alarm *alarm, uint8_t *at)
 {
-    at = write_int(at, 1, alarm->member_id);
-    /* An enum goes out as a signed number of 64 bits: a negative one takes ten bytes. */
-    return write_int(at, 2, (uint64_t)(int64_t)alarm->type);
+    Etcdserverpb__AlarmMember m = ETCDSERVERPB__ALARM_MEMBER__INIT;
+    m.memberid = alarm->member_id;
+    m.alarm = (Etcdserverpb__AlarmType)alarm->type;
+    return at + protobuf_c_message_pack(&m.base, at);
 }
 
 int pb_alarm_decode(struct bytes in, struct pb_alarm *out)
 {
-    struct pb_alarm alarm = {0};
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == 1) alarm.member_id = f.value;
-        if (f.number == 2) alarm.type = (int32_t)(uint32_t)f.value;
-    }
-    if (rc == 0) *out = alarm;
+    Etcdserverpb__AlarmMember m = ETCDSERVERPB__ALARM_MEMBER__INIT;
+    int rc = pb_unpack_flat(in, &m.base);
+    if (rc == 0) *out = (struct pb_alarm){m.memberid, (int32_t)m.alarm};
     return rc;
 }

@@ -58,3 +58,16 @@ int pb_pack(const ProtobufCMessage *msg, struct buf *out)
 {
     return pb_pack_sized(msg, pb_packed_size(msg), out);
 }
+
+int pb_pack_field(uint32_t number, const ProtobufCMessage *msg, struct buf *out)
+{
+    const size_t size = pb_packed_size(msg);
+    int rc = pb_put_len(out, number, size);
+    return rc < 0 ? rc : pb_pack_sized(msg, size, out);
+}
+
+struct bytes pb_pack_into(const ProtobufCMessage *msg, uint8_t *out, size_t out_bytes)
+{
+    ASSERT(pb_packed_size(msg) <= out_bytes);
+    return bytes_of(out, protobuf_c_message_pack(msg, out));
+}

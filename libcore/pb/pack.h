@@ -10,6 +10,16 @@
 
 #include "base/buf.h"
 
+/* Begins the initializer of a message to be packed, whose other fields are then zero or absent:
+ * `Authpb__Role role = {PB_BASE(authpb__role), .name = name};` */
+#define PB_BASE(type) .base = PROTOBUF_C_MESSAGE_INIT(&type##__descriptor)
+
+/* Returns `s` as the value of a field of type bytes, which borrows it and is read-only. */
+static inline ProtobufCBinaryData pb_binary(struct bytes s)
+{
+    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
+}
+
 /* Bytes that pb_pack() appends for `msg`. Pure, any thread. */
 size_t pb_packed_size(const ProtobufCMessage *msg);
 
@@ -19,5 +29,11 @@ int pb_pack(const ProtobufCMessage *msg, struct buf *out);
 
 /* The same for a caller that has measured already: `size` must be pb_packed_size(msg). */
 int pb_pack_sized(const ProtobufCMessage *msg, size_t size, struct buf *out);
+
+/* Appends `msg` as the field `number` of another message. On an error, `out` may hold a part. */
+int pb_pack_field(uint32_t number, const ProtobufCMessage *msg, struct buf *out);
+
+/* Writes `msg` into an array that is known to be large enough, and returns the written bytes. */
+struct bytes pb_pack_into(const ProtobufCMessage *msg, uint8_t *out, size_t out_bytes);
 
 #endif

@@ -1,20 +1,14 @@
-/* Entry, HardState, ConfChange, and the envelopes without lists. Those with a conf state are in raftpb_conf.c. */
+/* Entry, HardState and Record by hand, because every write has them; and the other messages without
+ * lists. Those with a conf state are in raftpb_conf.c. */
 #include "pb/raftpb.h"
 
 #include "base/err.h"
-#include "pb/pb_int.h"
+#include "etcdserverpb_v2.pb-c.h"
+#include "pb/pack.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
-
-/* Data that is written when there is any. */
-static size_t data_size(uint32_t number, struct bytes s)
-{
-    return s.len == 0 ? 0 : pb_len_size(number, s.len);
-}
-
-static uint8_t *write_data(uint8_t *at, uint32_t number, struct bytes s)
-{
-    return s.len == 0 ? at : pb_write_bytes(at, number, s);
-}
+#include "raftpb.pb-c.h"
+#include "snappb.pb-c.h"
 
 /* An enum or other signed number, as the 64 bits that go out. */
 static uint64_t signed_bits(int64_t v)
@@ -29,7 +23,7 @@ uint8_t *pb_entry_write(const struct pb_entry *e, uint8_t *at)
     if (e->type != PB_ENTRY_NORMAL) at = pb_write_uint(at, 1, signed_bits(e->type));
     at = pb_write_uint(at, 2, e->term);
     at = pb_write_uint(at, 3, e->index);
-    return write_data(at, 4, e->data);
+    return e->data.len == 0 ? at : pb_write_bytes(at, 4, e->data);
 }
 
 int pb_entry_decode(struct bytes in, struct pb_entry *out)
@@ -76,80 +70,62 @@ int pb_hard_state_decode(struct bytes in, struct pb_hard_state *out)
 
 /* ---- raftpb.ConfChange -------------------------------------------------------------------------- */
 
+static Raftpb__ConfChange conf_change_of(const struct pb_conf_change *cc)
+{
+    Raftpb__ConfChange m = RAFTPB__CONF_CHANGE__INIT;
+    m.has_id = cc->id != 0;
+    m.has_type = m.has_node_id = true;
+    m.has_context = cc->context.len > 0;
+    m.id = cc->id;
+    m.type = (Raftpb__ConfChangeType)cc->type;
+    m.node_id = cc->node_id;
+    m.context = pb_binary(cc->context);
+    return m;
+}
+
 size_t pb_conf_change_size(const struct pb_conf_change *cc)
 {
-    size_t id = cc->id == 0 ? 0 : pb_uint_size(1, cc->id);
-    return id + pb_uint_size(2, signed_bits(cc->type)) + pb_uint_size(3, cc->node_id) +
-           data_size(4, cc->context);
+    const Raftpb__ConfChange m = conf_change_of(cc);
+    return pb_packed_size(&m.base);
 }
 
 uint8_t *pb_conf_change_write(const struct pb_conf_change *cc, uint8_t *at)
 {
-    if (cc->id != 0) at = pb_write_uint(at, 1, cc->id);
-    at = pb_write_uint(at, 2, signed_bits(cc->type));
-    at = pb_write_uint(at, 3, cc->node_id);
-    return write_data(at, 4, cc->context);
+    const Raftpb__ConfChange m = conf_change_of(cc);
+    return at + protobuf_c_message_pack(&m.base, at);
 }
 
 int pb_conf_change_put(const struct pb_conf_change *cc, struct buf *out)
 {
-    size_t size = pb_conf_change_size(cc);
-    int rc = buf_reserve(out, size);
-    if (rc < 0) return rc;
-    pb__put_done(out, pb_conf_change_write(cc, out->data + out->len), size);
-    return 0;
+    const Raftpb__ConfChange m = conf_change_of(cc);
+    return pb_pack(&m.base, out);
 }
 
 int pb_conf_change_decode(struct bytes in, struct pb_conf_change *out)
 {
-    struct pb_conf_change cc = {0};
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire == PB_WIRE_LEN && f.number == 4) cc.context = f.data;
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == 1) cc.id = f.value;
-        if (f.number == 2) cc.type = (int32_t)(uint32_t)f.value;
-        if (f.number == 3) cc.node_id = f.value;
-    }
-    if (rc == 0) *out = cc;
+    Raftpb__ConfChange m = RAFTPB__CONF_CHANGE__INIT;
+    int rc = pb_unpack_flat(in, &m.base);
+    const struct bytes context = bytes_of(m.context.data, m.context.len);
+    if (rc == 0) *out = (struct pb_conf_change){m.id, (int32_t)m.type, m.node_id, context};
     return rc;
 }
 
 /* ---- snappb.snapshot ---------------------------------------------------------------------------- */
 
-size_t pb_snap_file_size(const struct pb_snap_file *f)
-{
-    return pb_uint_size(1, f->crc) + pb_len_size(2, f->data.len);
-}
-
-uint8_t *pb_snap_file_write(const struct pb_snap_file *f, uint8_t *at)
-{
-    at = pb_write_uint(at, 1, f->crc);
-    return pb_write_bytes(at, 2, f->data);
-}
-
 int pb_snap_file_put(const struct pb_snap_file *f, struct buf *out)
 {
-    size_t size = pb_snap_file_size(f);
-    int rc = buf_reserve(out, size);
-    if (rc < 0) return rc;
-    pb__put_done(out, pb_snap_file_write(f, out->data + out->len), size);
-    return 0;
+    Snappb__Snapshot m = SNAPPB__SNAPSHOT__INIT;
+    m.has_crc = m.has_data = true;
+    m.crc = f->crc;
+    m.data = pb_binary(f->data);
+    return pb_pack(&m.base, out);
 }
 
 int pb_snap_file_decode(struct bytes in, struct pb_snap_file *out)
 {
-    struct pb_snap_file file = {0};
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire == PB_WIRE_VARINT && f.number == 1) file.crc = (uint32_t)f.value;
-        if (f.wire == PB_WIRE_LEN && f.number == 2) file.data = f.data;
-    }
-    if (rc == 0) *out = file;
+    Snappb__Snapshot m = SNAPPB__SNAPSHOT__INIT;
+    int rc = pb_unpack_flat(in, &m.base);
+    if (rc == 0) *out = (struct pb_snap_file){m.crc, bytes_of(m.data.data, m.data.len)};
     return rc;
 }
 
@@ -180,23 +156,19 @@ int pb_wal_record_decode(struct bytes in, struct pb_wal_record *out)
 
 /* ---- etcdserverpb.Metadata ---------------------------------------------------------------------- */
 
-uint8_t *pb_metadata_write(const struct pb_metadata *m, uint8_t *at)
+uint8_t *pb_metadata_write(const struct pb_metadata *meta, uint8_t *at)
 {
-    at = pb_write_uint(at, 1, m->node_id);
-    return pb_write_uint(at, 2, m->cluster_id);
+    Etcdserverpb__Metadata m = ETCDSERVERPB__METADATA__INIT;
+    m.has_nodeid = m.has_clusterid = true;
+    m.nodeid = meta->node_id;
+    m.clusterid = meta->cluster_id;
+    return at + protobuf_c_message_pack(&m.base, at);
 }
 
 int pb_metadata_decode(struct bytes in, struct pb_metadata *out)
 {
-    struct pb_metadata m = {0};
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == 1) m.node_id = f.value;
-        if (f.number == 2) m.cluster_id = f.value;
-    }
-    if (rc == 0) *out = m;
+    Etcdserverpb__Metadata m = ETCDSERVERPB__METADATA__INIT;
+    int rc = pb_unpack_flat(in, &m.base);
+    if (rc == 0) *out = (struct pb_metadata){m.nodeid, m.clusterid};
     return rc;
 }

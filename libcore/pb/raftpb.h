@@ -56,8 +56,6 @@ struct pb_conf_state {
     bool auto_leave_unset; /* not on the wire: a conf state made by `snapshot restore` */
 };
 
-size_t pb_conf_state_size(const struct pb_conf_state *cs);
-uint8_t *pb_conf_state_write(const struct pb_conf_state *cs, uint8_t *at);
 /* Lists live in `arena`. Also E_NOMEM. */
 int pb_conf_state_decode(struct bytes in, struct arena *arena, struct pb_conf_state *out);
 
@@ -88,8 +86,6 @@ struct pb_snapshot {
     uint64_t term;
 };
 
-size_t pb_snapshot_size(const struct pb_snapshot *s);
-uint8_t *pb_snapshot_write(const struct pb_snapshot *s, uint8_t *at);
 int pb_snapshot_put(const struct pb_snapshot *s, struct buf *out);
 /* Lists live in `arena`. Also E_NOMEM. */
 int pb_snapshot_decode(struct bytes in, struct arena *arena, struct pb_snapshot *out);
@@ -100,8 +96,6 @@ struct pb_snap_file {
     struct bytes data;
 };
 
-size_t pb_snap_file_size(const struct pb_snap_file *f);
-uint8_t *pb_snap_file_write(const struct pb_snap_file *f, uint8_t *at);
 int pb_snap_file_put(const struct pb_snap_file *f, struct buf *out);
 int pb_snap_file_decode(struct bytes in, struct pb_snap_file *out);
 
@@ -134,8 +128,6 @@ struct pb_wal_snapshot {
     struct pb_conf_state conf_state;
 };
 
-size_t pb_wal_snapshot_size(const struct pb_wal_snapshot *s);
-uint8_t *pb_wal_snapshot_write(const struct pb_wal_snapshot *s, uint8_t *at);
 int pb_wal_snapshot_put(const struct pb_wal_snapshot *s, struct buf *out);
 /* Lists live in `arena`. Also E_NOMEM. */
 int pb_wal_snapshot_decode(struct bytes in, struct arena *arena, struct pb_wal_snapshot *out);
@@ -148,7 +140,7 @@ struct pb_metadata {
 
 enum { PB_METADATA_BYTES_MAX = 2 * 11 };
 
-uint8_t *pb_metadata_write(const struct pb_metadata *m, uint8_t *at);
+uint8_t *pb_metadata_write(const struct pb_metadata *meta, uint8_t *at);
 int pb_metadata_decode(struct bytes in, struct pb_metadata *out);
 
 #endif

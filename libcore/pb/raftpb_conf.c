@@ -1,213 +1,102 @@
 /* ConfState and the messages around it: Snapshot, and the snapshot record of a WAL. */
-#include "base/assert.h"
-#include "base/err.h"
-#include "pb/pb_int.h"
+#include "pb/pack.h"
 #include "pb/raftpb.h"
-#include "pb/wire.h"
+#include "pb/unpack.h"
+#include "walpb.pb-c.h"
+
+/* The caller's arena bounds the memory. */
+static const struct pb_unpack_opts UNPACK = {.bounds = &pb_bounds_own, .alias = true};
 
 /* ---- raftpb.ConfState --------------------------------------------------------------------------- */
 
-static size_t ids_size(uint32_t number, struct pb_ids ids)
+static size_t lend_ids(struct pb_ids ids, uint64_t **out)
 {
-    size_t size = 0;
-    for (size_t i = 0; i < ids.count; i++) {
-        size += pb_uint_size(number, ids.data[i]);
-    }
-    return size;
+    *out = (uint64_t *)(uintptr_t)ids.data;
+    return ids.count;
 }
 
-static uint8_t *write_ids(uint8_t *at, uint32_t number, struct pb_ids ids)
+static Raftpb__ConfState conf_message(const struct pb_conf_state *cs)
 {
-    for (size_t i = 0; i < ids.count; i++) {
-        at = pb_write_uint(at, number, ids.data[i]);
-    }
-    return at;
+    Raftpb__ConfState m = RAFTPB__CONF_STATE__INIT;
+    m.n_voters = lend_ids(cs->voters, &m.voters);
+    m.n_learners = lend_ids(cs->learners, &m.learners);
+    m.n_voters_outgoing = lend_ids(cs->voters_outgoing, &m.voters_outgoing);
+    m.n_learners_next = lend_ids(cs->learners_next, &m.learners_next);
+    m.has_auto_leave = !cs->auto_leave_unset;
+    m.auto_leave = cs->auto_leave;
+    return m;
 }
 
-size_t pb_conf_state_size(const struct pb_conf_state *cs)
+/* `m` may be NULL. */
+static struct pb_conf_state conf_state_of(const Raftpb__ConfState *m)
 {
-    return ids_size(1, cs->voters) + ids_size(2, cs->learners) + ids_size(3, cs->voters_outgoing) +
-           ids_size(4, cs->learners_next) + (cs->auto_leave_unset ? 0 : 2);
-}
-
-uint8_t *pb_conf_state_write(const struct pb_conf_state *cs, uint8_t *at)
-{
-    at = write_ids(at, 1, cs->voters);
-    at = write_ids(at, 2, cs->learners);
-    at = write_ids(at, 3, cs->voters_outgoing);
-    at = write_ids(at, 4, cs->learners_next);
-    return cs->auto_leave_unset ? at : pb_write_uint(at, 5, cs->auto_leave);
-}
-
-enum { LISTS = 4 }; /* fields 1 to 4 */
-
-/* Takes the ids of one field, packed or not: only counts them while `at` is NULL. */
-static int take_ids(const struct pb_field *f, uint64_t *at, size_t *count)
-{
-    struct pb_reader r = pb_reader_of(f->data);
-    uint64_t id = f->value;
-    if (f->wire == PB_WIRE_VARINT) {
-        if (at != NULL) at[*count] = id;
-        (*count)++;
-        return 0;
-    }
-    while (f->wire == PB_WIRE_LEN && r.at < r.end) {
-        if (pb_read_varint(&r, &id) < 0) return E_PROTO;
-        if (at != NULL) at[*count] = id;
-        (*count)++;
-    }
-    return 0;
-}
-
-/* One walk over the message. The lists are counted, and stored when there is a place for them. */
-static int walk_conf_state(struct bytes in, uint64_t *const place[LISTS], size_t counts[LISTS],
-                           struct pb_conf_state *cs)
-{
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.number <= LISTS && take_ids(&f, place[f.number - 1], &counts[f.number - 1]) < 0) {
-            return E_PROTO;
-        }
-        if (f.number == 5 && f.wire == PB_WIRE_VARINT) {
-            cs->auto_leave = f.value != 0;
-            cs->auto_leave_unset = false;
-        }
-    }
-    return rc;
+    if (m == NULL) return (struct pb_conf_state){.auto_leave_unset = true};
+    return (struct pb_conf_state){.voters = {m->voters, m->n_voters},
+                                  .learners = {m->learners, m->n_learners},
+                                  .voters_outgoing = {m->voters_outgoing, m->n_voters_outgoing},
+                                  .learners_next = {m->learners_next, m->n_learners_next},
+                                  .auto_leave = m->auto_leave,
+                                  .auto_leave_unset = !m->has_auto_leave};
 }
 
 int pb_conf_state_decode(struct bytes in, struct arena *arena, struct pb_conf_state *out)
 {
-    struct pb_conf_state cs = {.auto_leave_unset = true};
-    struct pb_ids *lists[LISTS] = {&cs.voters, &cs.learners, &cs.voters_outgoing,
-                                   &cs.learners_next};
-    uint64_t *place[LISTS] = {NULL};
-    size_t counts[LISTS] = {0};
-    int rc = walk_conf_state(in, place, counts, &cs);
-    if (rc < 0) return rc;
-    for (size_t i = 0; i < LISTS; i++) {
-        if (counts[i] == 0) continue;
-        place[i] = arena_new(arena, counts[i] * sizeof *place[i]);
-        if (place[i] == NULL) return E_NOMEM;
-        *lists[i] = (struct pb_ids){place[i], counts[i]};
-        counts[i] = 0;
-    }
-    rc = walk_conf_state(in, place, counts, &cs);
-    ASSERT(rc == 0);
-    *out = cs;
-    return 0;
+    ProtobufCMessage *m = NULL;
+    int rc = pb_unpack_opts(&raftpb__conf_state__descriptor, in, &UNPACK, arena, &m, NULL);
+    if (rc == 0) *out = conf_state_of((const Raftpb__ConfState *)m);
+    return rc;
 }
 
 /* ---- raftpb.Snapshot ---------------------------------------------------------------------------- */
 
-static size_t snapshot_metadata_size(const struct pb_snapshot *s)
-{
-    return pb_len_size(1, pb_conf_state_size(&s->conf_state)) + pb_uint_size(2, s->index) +
-           pb_uint_size(3, s->term);
-}
-
-size_t pb_snapshot_size(const struct pb_snapshot *s)
-{
-    size_t data = s->data.len == 0 ? 0 : pb_len_size(1, s->data.len);
-    return data + pb_len_size(2, snapshot_metadata_size(s));
-}
-
-uint8_t *pb_snapshot_write(const struct pb_snapshot *s, uint8_t *at)
-{
-    if (s->data.len > 0) at = pb_write_bytes(at, 1, s->data);
-    at = pb_write_len(at, 2, snapshot_metadata_size(s));
-    at = pb_write_len(at, 1, pb_conf_state_size(&s->conf_state));
-    at = pb_conf_state_write(&s->conf_state, at);
-    at = pb_write_uint(at, 2, s->index);
-    return pb_write_uint(at, 3, s->term);
-}
-
 int pb_snapshot_put(const struct pb_snapshot *s, struct buf *out)
 {
-    size_t size = pb_snapshot_size(s);
-    int rc = buf_reserve(out, size);
-    if (rc < 0) return rc;
-    pb__put_done(out, pb_snapshot_write(s, out->data + out->len), size);
-    return 0;
-}
-
-/* Go merges two occurrences of a conf state; here the later one wins as a whole. No writer makes two. */
-static int snapshot_metadata(struct bytes in, struct arena *arena, struct pb_snapshot *out)
-{
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire == PB_WIRE_LEN && f.number == 1) {
-            rc = pb_conf_state_decode(f.data, arena, &out->conf_state);
-            if (rc < 0) return rc;
-        }
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == 2) out->index = f.value;
-        if (f.number == 3) out->term = f.value;
-    }
-    return rc;
+    Raftpb__ConfState conf = conf_message(&s->conf_state);
+    Raftpb__SnapshotMetadata meta = RAFTPB__SNAPSHOT_METADATA__INIT;
+    Raftpb__Snapshot m = RAFTPB__SNAPSHOT__INIT;
+    meta.conf_state = &conf;
+    meta.has_index = meta.has_term = true;
+    meta.index = s->index;
+    meta.term = s->term;
+    m.has_data = s->data.len > 0;
+    m.data = pb_binary(s->data);
+    m.metadata = &meta;
+    return pb_pack(&m.base, out);
 }
 
 int pb_snapshot_decode(struct bytes in, struct arena *arena, struct pb_snapshot *out)
 {
-    struct pb_snapshot s = {.conf_state.auto_leave_unset = true};
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire != PB_WIRE_LEN) continue;
-        if (f.number == 1) s.data = f.data;
-        if (f.number == 2 && (rc = snapshot_metadata(f.data, arena, &s)) < 0) return rc;
-    }
-    if (rc == 0) *out = s;
-    return rc;
+    static const Raftpb__SnapshotMetadata ABSENT = RAFTPB__SNAPSHOT_METADATA__INIT;
+    ProtobufCMessage *unpacked = NULL;
+    int rc = pb_unpack_opts(&raftpb__snapshot__descriptor, in, &UNPACK, arena, &unpacked, NULL);
+    if (rc < 0) return rc;
+    const Raftpb__Snapshot *m = (const Raftpb__Snapshot *)unpacked;
+    const Raftpb__SnapshotMetadata *meta = m->metadata != NULL ? m->metadata : &ABSENT;
+    *out = (struct pb_snapshot){bytes_of(m->data.data, m->data.len),
+                                conf_state_of(meta->conf_state), meta->index, meta->term};
+    return 0;
 }
 
 /* ---- walpb.Snapshot ----------------------------------------------------------------------------- */
 
-size_t pb_wal_snapshot_size(const struct pb_wal_snapshot *s)
-{
-    size_t conf = s->has_conf_state ? pb_len_size(3, pb_conf_state_size(&s->conf_state)) : 0;
-    return pb_uint_size(1, s->index) + pb_uint_size(2, s->term) + conf;
-}
-
-uint8_t *pb_wal_snapshot_write(const struct pb_wal_snapshot *s, uint8_t *at)
-{
-    at = pb_write_uint(at, 1, s->index);
-    at = pb_write_uint(at, 2, s->term);
-    if (!s->has_conf_state) return at;
-    at = pb_write_len(at, 3, pb_conf_state_size(&s->conf_state));
-    return pb_conf_state_write(&s->conf_state, at);
-}
-
 int pb_wal_snapshot_put(const struct pb_wal_snapshot *s, struct buf *out)
 {
-    size_t size = pb_wal_snapshot_size(s);
-    int rc = buf_reserve(out, size);
-    if (rc < 0) return rc;
-    pb__put_done(out, pb_wal_snapshot_write(s, out->data + out->len), size);
-    return 0;
+    Raftpb__ConfState conf = conf_message(&s->conf_state);
+    Walpb__Snapshot m = WALPB__SNAPSHOT__INIT;
+    m.has_index = m.has_term = true;
+    m.index = s->index;
+    m.term = s->term;
+    if (s->has_conf_state) m.conf_state = &conf;
+    return pb_pack(&m.base, out);
 }
 
 int pb_wal_snapshot_decode(struct bytes in, struct arena *arena, struct pb_wal_snapshot *out)
 {
-    struct pb_wal_snapshot s = {.conf_state.auto_leave_unset = true};
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.wire == PB_WIRE_LEN && f.number == 3) {
-            rc = pb_conf_state_decode(f.data, arena, &s.conf_state);
-            if (rc < 0) return rc;
-            s.has_conf_state = true;
-        }
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == 1) s.index = f.value;
-        if (f.number == 2) s.term = f.value;
-    }
-    if (rc == 0) *out = s;
-    return rc;
+    ProtobufCMessage *unpacked = NULL;
+    int rc = pb_unpack_opts(&walpb__snapshot__descriptor, in, &UNPACK, arena, &unpacked, NULL);
+    if (rc < 0) return rc;
+    const Walpb__Snapshot *m = (const Walpb__Snapshot *)unpacked;
+    *out = (struct pb_wal_snapshot){m->index, m->term, m->conf_state != NULL,
+                                    conf_state_of(m->conf_state)};
+    return 0;
 }

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/stack.h"
 #include "base/unzeroed.h"
+#include "pb/pack.h"
 #include "pb/pb_int.h"
 #include "pb/wire.h"
 
@@ -117,7 +118,7 @@ static int append_packed(struct unpack *u, ProtobufCMessage *msg,
 }
 
 /* Gives the place of a singular field, and marks it as there. Another member of its oneof goes away. */
-static void *singular(ProtobufCMessage *msg, const ProtobufCFieldDescriptor *fd)
+static inline void *singular(ProtobufCMessage *msg, const ProtobufCFieldDescriptor *fd)
 {
     void *place = member(msg, fd->offset);
     if ((fd->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
@@ -210,4 +211,19 @@ int pb_unpack(const ProtobufCMessageDescriptor *desc, struct bytes in, struct ar
               ProtobufCMessage **out, struct errmsg *em)
 {
     return pb_unpack_opts(desc, in, &(struct pb_unpack_opts){0}, arena, out, em);
+}
+
+int pb_unpack_flat(struct bytes in, ProtobufCMessage *msg)
+{
+    struct pb_reader r = pb_reader_of(in);
+    struct pb_field f;
+    int rc;
+    while ((rc = pb_next(&r, &f)) > 0) {
+        const ProtobufCFieldDescriptor *fd = pb__field(msg->descriptor, f.number);
+        if (fd == NULL || fd->label == PROTOBUF_C_LABEL_REPEATED) continue;
+        const enum pb__kind kind = pb__kind(fd, f.wire);
+        if (kind == PB__SCALAR) store_scalar(singular(msg, fd), fd->type, f.value);
+        if (kind == PB__BYTES) *(ProtobufCBinaryData *)singular(msg, fd) = pb_binary(f.data);
+    }
+    return rc;
 }

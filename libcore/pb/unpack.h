@@ -36,6 +36,11 @@ int pb_unpack_opts(const ProtobufCMessageDescriptor *desc, struct bytes in,
                    const struct pb_unpack_opts *opts, struct arena *arena, ProtobufCMessage **out,
                    struct errmsg *em);
 
+/* Decodes without memory: sets the numbers and bytes of the initialized `*msg` that `in` has, and
+ * skips strings, repeated fields and sub-messages unchecked. Bytes point into `in`. Any thread.
+ * Errors: E_PROTO; `*msg` then has the fields before the malformed one. */
+int pb_unpack_flat(struct bytes in, ProtobufCMessage *msg);
+
 /* Returns the whole of a string field, zero bytes included. Only for a message that was unpacked
  * here, which keeps the length in front of the text. */
 struct bytes pb_string(const char *field);

@@ -133,3 +133,13 @@ int pb_put_bytes(struct buf *out, uint32_t number, struct bytes s)
     pb__put_done(out, pb_write_bytes(out->data + out->len, number, s), size);
     return 0;
 }
+
+struct bytes pb_last(struct bytes message, uint32_t number)
+{
+    struct bytes found = BYTES_EMPTY;
+    struct pb_field f;
+    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
+        if (f.number == number && f.wire == PB_WIRE_LEN) found = f.data;
+    }
+    return found;
+}

@@ -106,6 +106,21 @@ __attribute__((always_inline)) static inline int pb_next(struct pb_reader *r, st
     return rc < 0 ? rc : 1;
 }
 
+/* Returns the first field with this number (0: with any). If there is none before the end or before
+ * malformed bytes, all of the result is zero. */
+static inline struct pb_field pb_first(struct bytes message, uint32_t number)
+{
+    struct pb_field f;
+    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
+        if (f.number == number || number == 0) return f;
+    }
+    return (struct pb_field){.number = 0};
+}
+
+/* Returns the content of the last length-delimited field with this number; its data is NULL if
+ * there is none. */
+struct bytes pb_last(struct bytes message, uint32_t number);
+
 /* Whether `s` is UTF-8 as Go has it: no surrogates, nothing over U+10FFFF, no longer form than needed. */
 bool pb_utf8_valid(struct bytes s);
 

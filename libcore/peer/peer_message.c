@@ -108,17 +108,20 @@ int peer_snap_frame_put(const struct raft_message *m, struct buf *out)
                                   .conf_state = wal_conf_view(&m->snapshot->meta.conf),
                                   .index = m->snapshot->meta.index,
                                   .term = m->snapshot->meta.term};
-    size_t snapshot_size = pb_snapshot_size(&s);
-    const size_t size = peer_message_size(m) + pb_len_size(FIELD_SNAPSHOT, snapshot_size);
-    int rc = buf_reserve(out, 8 + size);
-    if (rc < 0) return rc;
-    const struct peer_sink sink = peer_sink_of_buf(out);
-    endian_store_be64(out->data + out->len, size);
-    out->len += 8;
-    peer_message_write(m, &sink);
-    uint8_t *at = pb_write_len(out->data + out->len, FIELD_SNAPSHOT, snapshot_size);
-    out->len = (size_t)(pb_snapshot_write(&s, at) - out->data);
-    return 0;
+    struct buf snapshot;
+    buf_init(&snapshot, out->alloc, out->bytes_max);
+    int rc = pb_snapshot_put(&s, &snapshot);
+    const size_t size = peer_message_size(m) + pb_len_size(FIELD_SNAPSHOT, snapshot.len);
+    if (rc == 0) rc = buf_reserve(out, 8 + size);
+    if (rc == 0) {
+        const struct peer_sink sink = peer_sink_of_buf(out);
+        endian_store_be64(out->data + out->len, size);
+        out->len += 8;
+        peer_message_write(m, &sink);
+        rc = pb_put_bytes(out, FIELD_SNAPSHOT, buf_bytes(&snapshot));
+    }
+    buf_deinit(&snapshot);
+    return rc;
 }
 
 /* --- decoding --------------------------------------------------------------------------------- */

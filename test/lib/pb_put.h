@@ -69,13 +69,4 @@ static inline int pb_metadata_put(const struct pb_metadata *m, struct buf *out)
     return buf_put(out, text, (size_t)(pb_metadata_write(m, text) - text));
 }
 
-static inline int pb_conf_state_put(const struct pb_conf_state *cs, struct buf *out)
-{
-    size_t size = pb_conf_state_size(cs);
-    int rc = buf_reserve(out, size);
-    if (rc < 0 || size == 0) return rc;
-    pb__put_done(out, pb_conf_state_write(cs, out->data + out->len), size);
-    return 0;
-}
-
 #endif

@@ -15,6 +15,7 @@
 #include "base/err.h"
 #include "offline/wal_check.h"
 #include "pb/raftpb.h"
+#include "pb/wire.h"
 #include "pb_put.h"
 #include "simdisk.h"
 #include "test_heap.h"
@@ -101,8 +102,8 @@ static inline void kit_state(struct kit *k, uint64_t term, uint64_t vote, uint64
 static inline void kit_snapshot(struct kit *k, uint64_t term, uint64_t index)
 {
     uint8_t text[64];
-    struct pb_wal_snapshot s = {.index = index, .term = term};
-    kit_record(k, WAL_SNAPSHOT, bytes_of(text, (size_t)(pb_wal_snapshot_write(&s, text) - text)));
+    const uint8_t *end = pb_write_uint(pb_write_uint(text, 1, index), 2, term);
+    kit_record(k, WAL_SNAPSHOT, bytes_of(text, (size_t)(end - text)));
 }
 
 /* Puts the segment in place and begins the next one. */

@@ -1,4 +1,4 @@
-/* Bytes of rows and log records, written by hand, against the format pages and protobuf-c. */
+/* Bytes of rows and log records against the format pages and protobuf-c. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,6 +13,7 @@
 #include "pb/kv.h"
 #include "pb/pack.h"
 #include "pb/raftpb.h"
+#include "pb/unpack.h"
 #include "pb_put.h"
 #include "test_heap.h"
 
@@ -217,13 +218,15 @@ static void test_conf_state_is_not_packed_and_ends_in_auto_leave(void **state)
     struct fixture *f = *state;
     const uint64_t voters[] = {1, 300};
     const uint64_t learners[] = {4};
-    struct pb_conf_state cs = {.voters = {voters, 2}, .learners = {learners, 1}};
-    assert_int_equal(0, pb_conf_state_put(&cs, &f->out));
-    check_out(f, BYTES(0x08, 1, 0x08, 0xac, 0x02, 0x10, 4, 0x28, 0));
+    struct pb_wal_snapshot s = {
+        1, 2, true, {{voters, 2}, {learners, 1}, {voters, 1}, {learners, 1}, false, false}};
+    assert_int_equal(0, pb_wal_snapshot_put(&s, &f->out));
+    check_out(f, BYTES(0x08, 1, 0x10, 2, 0x1a, 13, 0x08, 1, 0x08, 0xac, 0x02, 0x10, 4, 0x18, 1,
+                       0x20, 4, 0x28, 0));
     buf_reset(&f->out);
-    cs.auto_leave_unset = true;
-    assert_int_equal(0, pb_conf_state_put(&cs, &f->out));
-    check_out(f, BYTES(0x08, 1, 0x08, 0xac, 0x02, 0x10, 4));
+    s.conf_state = (struct pb_conf_state){.learners = {learners, 1}, .auto_leave_unset = true};
+    assert_int_equal(0, pb_wal_snapshot_put(&s, &f->out));
+    check_out(f, BYTES(0x08, 1, 0x10, 2, 0x1a, 2, 0x10, 4));
 }
 
 static void test_conf_state_reads_packed_lists_too(void **state)
@@ -310,6 +313,31 @@ static void test_snap_file_and_metadata_write_all(void **state)
     assert_true(m.node_id == 3 && m.cluster_id == 0);
 }
 
+/* ---- without an arena ------------------------------------------------------------------------ */
+
+static void test_a_flat_decode_takes_the_last_numbers_and_bytes_only(void **state)
+{
+    Etcdserverpb__SnapshotResponse m = ETCDSERVERPB__SNAPSHOT_RESPONSE__INIT;
+    const struct bytes in =
+        BYTES(0x0a, 1, 0xff, 0x10, 1, 0x10, 2, 0x12, 0, 0x1a, 1, 'b', 0x22, 1, 'v', 0x28, 1);
+    assert_int_equal(0, pb_unpack_flat(in, &m.base));
+    assert_true(m.header == NULL && m.remaining_bytes == 2 && m.version[0] == '\0');
+    assert_true(m.blob.data == in.data + 11 && m.blob.len == 1);
+    assert_int_equal(E_PROTO, pb_unpack_flat(BYTES(0x1a, 2, 'b'), &m.base));
+    Etcdserverpb__LeaseTimeToLiveResponse list = ETCDSERVERPB__LEASE_TIME_TO_LIVE_RESPONSE__INIT;
+    assert_int_equal(0, pb_unpack_flat(BYTES(0x2a, 1, 'k'), &list.base));
+    assert_true(list.n_keys == 0 && list.keys == NULL);
+}
+
+static void test_one_field_is_found_by_its_number(void **state)
+{
+    const struct bytes in = BYTES(0x08, 7, 0x12, 1, 'a', 0x12, 1, 'b', 0x10, 9);
+    assert_int_equal(7, pb_first(in, 0).value);
+    assert_true(bytes_eq(pb_first(in, 2).data, bytes_str("a")));
+    assert_true(bytes_eq(pb_last(in, 2), bytes_str("b")));
+    assert_true(pb_first(in, 3).number == 0 && pb_last(in, 1).data == NULL);
+}
+
 /* ---- failures --------------------------------------------------------------------------------------- */
 
 static void decode_snapshot(struct test_heap *h, void *arg)
@@ -366,6 +394,8 @@ int main(void)
         CASE(test_snapshot_holds_data_then_metadata),
         CASE(test_wal_record_head_and_data_make_the_record),
         CASE(test_snap_file_and_metadata_write_all),
+        CASE(test_a_flat_decode_takes_the_last_numbers_and_bytes_only),
+        CASE(test_one_field_is_found_by_its_number),
         CASE(test_every_failing_allocation_is_an_answer),
         CASE(test_a_full_buffer_is_an_answer),
     };

@@ -61,8 +61,7 @@ static void change(raft_index index, int32_t type, raft_id id)
 static void snapshot(raft_term term, raft_index index)
 {
     uint8_t data[64];
-    const struct pb_wal_snapshot s = {.index = index, .term = term};
-    observe(WAL_SNAPSHOT, data, pb_wal_snapshot_write(&s, data));
+    observe(WAL_SNAPSHOT, data, pb_write_uint(pb_write_uint(data, 1, index), 2, term));
 }
 
 static void the_members_own_snapshots_hide_nothing(void **state)
