@@ -5,7 +5,9 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/url.h"
-#include "pb/wire.h"
+#include "healthpb.pb-c.h"
+#include "pb/pack.h"
+#include "pb/unpack.h"
 
 /* --- the member table ------------------------------------------------------------------------- */
 
@@ -55,62 +57,21 @@ struct health_rejoin_answer health_rejoin_describe(const struct membership *memb
 
 /* --- on the wire ------------------------------------------------------------------------------ */
 
-enum question_field {
-    Q_TICKET_ID = 1,
-    Q_TICKET_VOTER,
-    Q_RAN_ID,
-    Q_CLUSTER_ID,
-    Q_LINEAGE,
-    Q_LOST,
-    Q_WHO, /* the member as JSON */
-    Q_NONCE,
-    Q_FIELDS
-};
-
-enum answer_field {
-    A_VERDICT = 1,
-    A_ID,
-    A_VOTER,
-    A_NAMED,
-    A_RAN,
-    A_CLUSTER_RAN,
-    A_CLUSTER_ID,
-    A_LEAD,
-    A_TERM,
-    A_WAIT_NS,
-    A_RESTORED,
-    A_OTHER_VOTERS,
-    A_FIELDS
-};
-
-_Static_assert(A_FIELDS * 11 <= HEALTH_REJOIN_ANSWER_BYTES_MAX,
-               "a tag and a varint for each field");
-
-/* Reads the varints with numbers below `count`, and into `*text` the field Q_WHO. */
-static int read_fields(struct bytes wire, uint64_t *values, uint32_t count, struct bytes *text)
-{
-    struct pb_reader r = pb_reader_of(wire);
-    struct pb_field f;
-    int rc = 0;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.number < count && f.wire == PB_WIRE_VARINT) values[f.number] = f.value;
-        if (f.number == Q_WHO && f.wire == PB_WIRE_LEN) *text = f.data;
-    }
-    return rc;
-}
-
 int health_rejoin_question_put(const struct health_rejoin_question *q, struct buf *out)
 {
-    const uint64_t values[Q_WHO] = {
-        [Q_TICKET_ID] = q->ticket.id,   [Q_TICKET_VOTER] = q->ticket.voter, [Q_RAN_ID] = q->ran_id,
-        [Q_CLUSTER_ID] = q->cluster_id, [Q_LINEAGE] = q->lineage,           [Q_LOST] = q->lost};
     struct buf json;
     buf_init(&json, out->alloc, MAX_REQUEST_BYTES_DEFAULT);
     int rc = member_put_json(&q->who, &json);
-    for (uint32_t field = Q_TICKET_ID; field < Q_WHO && rc == 0; field++)
-        rc = pb_put_uint(out, field, values[field]);
-    if (rc == 0) rc = pb_put_bytes(out, Q_WHO, buf_bytes(&json));
-    if (rc == 0) rc = pb_put_uint(out, Q_NONCE, q->nonce);
+    const Healthpb__RejoinQuestion m = {PB_BASE(healthpb__rejoin_question),
+                                        .ticket_id = q->ticket.id,
+                                        .ticket_voter = q->ticket.voter,
+                                        .ran_id = q->ran_id,
+                                        .cluster_id = q->cluster_id,
+                                        .lineage = q->lineage,
+                                        .lost = q->lost,
+                                        .who = pb_binary(buf_bytes(&json)),
+                                        .nonce = q->nonce};
+    if (rc == 0) rc = pb_pack(&m.base, out);
     buf_deinit(&json);
     return rc;
 }
@@ -135,65 +96,59 @@ static int read_member(struct bytes json, struct arena *arena, struct member *ou
 int health_rejoin_question_decode(struct bytes wire, struct arena *arena,
                                   struct health_rejoin_question *out)
 {
-    uint64_t values[Q_FIELDS] = {0};
-    struct bytes json = BYTES_EMPTY;
+    Healthpb__RejoinQuestion m = HEALTHPB__REJOIN_QUESTION__INIT;
     struct member who;
-    int rc = read_fields(wire, values, Q_FIELDS, &json);
-    if (rc == 0) rc = read_member(json, arena, &who);
+    int rc = pb_unpack_flat(wire, &m.base);
+    if (rc == 0) rc = read_member(bytes_of(m.who.data, m.who.len), arena, &who);
     if (rc != 0) return rc == E_NOMEM ? rc : E_PROTO;
-    *out = (struct health_rejoin_question){
-        .who = who,
-        .ticket = {values[Q_TICKET_ID], values[Q_TICKET_VOTER] != 0},
-        .ran_id = values[Q_RAN_ID],
-        .cluster_id = values[Q_CLUSTER_ID],
-        .lineage = values[Q_LINEAGE],
-        .lost = values[Q_LOST] != 0,
-        .nonce = values[Q_NONCE],
-        .unconfirmed = true};
+    *out = (struct health_rejoin_question){.who = who,
+                                           .ticket = {m.ticket_id, m.ticket_voter},
+                                           .ran_id = m.ran_id,
+                                           .cluster_id = m.cluster_id,
+                                           .lineage = m.lineage,
+                                           .lost = m.lost,
+                                           .nonce = m.nonce,
+                                           .unconfirmed = true};
     return 0;
 }
 
 struct bytes health_rejoin_answer_encode(const struct health_rejoin_answer *a,
                                          uint8_t out[HEALTH_REJOIN_ANSWER_BYTES_MAX])
 {
-    const uint64_t values[A_FIELDS] = {[A_VERDICT] = a->verdict,
-                                       [A_ID] = a->listed.id,
-                                       [A_VOTER] = a->listed.voter,
-                                       [A_NAMED] = a->named,
-                                       [A_RAN] = a->ran,
-                                       [A_CLUSTER_RAN] = a->cluster_ran,
-                                       [A_RESTORED] = a->restored,
-                                       [A_OTHER_VOTERS] = a->other_voters,
-                                       [A_CLUSTER_ID] = a->cluster_id,
-                                       [A_LEAD] = a->lead,
-                                       [A_TERM] = a->term,
-                                       [A_WAIT_NS] = (uint64_t)a->wait_ns};
-    uint8_t *at = out;
     ASSERT(a->verdict >= HEALTH_REJOIN_EMPTY);
-    for (uint32_t field = A_VERDICT; field < A_FIELDS; field++)
-        at = pb_write_uint(at, field, values[field]);
-    return bytes_of(out, (size_t)(at - out));
+    const Healthpb__RejoinAnswer m = {PB_BASE(healthpb__rejoin_answer),
+                                      .verdict = a->verdict,
+                                      .id = a->listed.id,
+                                      .voter = a->listed.voter,
+                                      .named = a->named,
+                                      .ran = a->ran,
+                                      .cluster_ran = a->cluster_ran,
+                                      .cluster_id = a->cluster_id,
+                                      .lead = a->lead,
+                                      .term = a->term,
+                                      .wait_ns = a->wait_ns,
+                                      .restored = a->restored,
+                                      .other_voters = a->other_voters};
+    return pb_pack_into(&m.base, out, HEALTH_REJOIN_ANSWER_BYTES_MAX);
 }
 
 int health_rejoin_answer_decode(struct bytes wire, struct health_rejoin_answer *out)
 {
-    uint64_t v[A_FIELDS] = {0};
-    struct bytes unused = BYTES_EMPTY;
-    if (read_fields(wire, v, A_FIELDS, &unused) < 0 || v[A_VERDICT] < HEALTH_REJOIN_EMPTY)
-        return E_PROTO;
-    bool needs_id = v[A_VERDICT] == HEALTH_REJOIN_JOIN || v[A_VERDICT] == HEALTH_REJOIN_TICKET;
-    if (needs_id && v[A_ID] == 0) return E_PROTO;
-    if (v[A_VERDICT] >= HEALTH_REJOIN_VERDICTS) v[A_VERDICT] = HEALTH_REJOIN_WORKING;
-    *out = (struct health_rejoin_answer){.verdict = (enum health_rejoin_verdict)v[A_VERDICT],
-                                         .listed = {v[A_ID], v[A_VOTER] != 0},
-                                         .named = v[A_NAMED] != 0,
-                                         .ran = v[A_RAN] != 0,
-                                         .cluster_ran = v[A_CLUSTER_RAN] != 0,
-                                         .restored = v[A_RESTORED] != 0,
-                                         .other_voters = v[A_OTHER_VOTERS],
-                                         .cluster_id = v[A_CLUSTER_ID],
-                                         .lead = v[A_LEAD],
-                                         .term = v[A_TERM],
-                                         .wait_ns = (int64_t)(v[A_WAIT_NS] & INT64_MAX)};
+    Healthpb__RejoinAnswer m = HEALTHPB__REJOIN_ANSWER__INIT;
+    if (pb_unpack_flat(wire, &m.base) < 0 || m.verdict < HEALTH_REJOIN_EMPTY) return E_PROTO;
+    bool needs_id = m.verdict == HEALTH_REJOIN_JOIN || m.verdict == HEALTH_REJOIN_TICKET;
+    if (needs_id && m.id == 0) return E_PROTO;
+    if (m.verdict >= HEALTH_REJOIN_VERDICTS) m.verdict = HEALTH_REJOIN_WORKING;
+    *out = (struct health_rejoin_answer){.verdict = (enum health_rejoin_verdict)m.verdict,
+                                         .listed = {m.id, m.voter},
+                                         .named = m.named,
+                                         .ran = m.ran,
+                                         .cluster_ran = m.cluster_ran,
+                                         .restored = m.restored,
+                                         .other_voters = m.other_voters,
+                                         .cluster_id = m.cluster_id,
+                                         .lead = m.lead,
+                                         .term = m.term,
+                                         .wait_ns = m.wait_ns & INT64_MAX};
     return 0;
 }
