@@ -1,15 +1,17 @@
 /* Users and roles between their rows and their records.
  *
  * A row is read twice: once to count what the record must hold, and once more from the record's own
- * copy, so that every span points into the record. */
+ * copy, so that every span points into the record. The lists are coded by hand: that needs no
+ * second allocation, and the name of a role may have a zero byte. */
 #include "auth/auth_int.h"
 
+#include "authpb.pb-c.h"
+#include "pb/pack.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 
 enum { USER_NAME = 1, USER_PASSWORD = 2, USER_ROLES = 3, USER_OPTIONS = 4 };
-enum { OPTIONS_NO_PASSWORD = 1 };
 enum { ROLE_NAME = 1, ROLE_PERMS = 2 };
-enum { PERM_TYPE = 1, PERM_KEY = 2, PERM_RANGE_END = 3 };
 
 /* ---- blocks ---- */
 
@@ -60,20 +62,6 @@ void auth__record_unref(const struct alloc *alloc, struct auth__record *r)
 
 /* ---- roles ---- */
 
-static int perm_parse(struct bytes in, struct auth_perm *out)
-{
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    *out = (struct auth_perm){.type = AUTH_READ};
-    while ((rc = pb_next(&r, &f)) == 1) {
-        if (f.number == PERM_TYPE && f.wire == PB_WIRE_VARINT) out->type = (int32_t)f.value;
-        if (f.number == PERM_KEY && f.wire == PB_WIRE_LEN) out->key = f.data;
-        if (f.number == PERM_RANGE_END && f.wire == PB_WIRE_LEN) out->range_end = f.data;
-    }
-    return rc;
-}
-
 /* Fills `perms` unless it is NULL. `*end_bytes` is what the ends of single keys will take. */
 static int role_parse(struct bytes row, struct auth_perm *perms, struct auth_role *out,
                       size_t *end_bytes)
@@ -87,8 +75,10 @@ static int role_parse(struct bytes row, struct auth_perm *perms, struct auth_rol
         if (f.wire != PB_WIRE_LEN) continue;
         if (f.number == ROLE_NAME) out->name = f.data;
         if (f.number != ROLE_PERMS) continue;
-        struct auth_perm p;
-        if (perm_parse(f.data, &p) < 0) return E_CORRUPT;
+        Authpb__Permission m = AUTHPB__PERMISSION__INIT;
+        if (pb_unpack_flat(f.data, &m.base) < 0) return E_CORRUPT;
+        const struct auth_perm p = {(int32_t)m.permtype, bytes_of(m.key.data, m.key.len),
+                                    bytes_of(m.range_end.data, m.range_end.len)};
         if (p.range_end.len == 0) *end_bytes += p.key.len + 1;
         if (perms != NULL) perms[out->perm_count] = p;
         out->perm_count++;
@@ -133,20 +123,6 @@ int auth__role_new(const struct alloc *alloc, struct bytes row, struct auth__rec
 
 /* ---- users ---- */
 
-static int options_parse(struct bytes in, struct auth_user *out)
-{
-    struct pb_reader r = pb_reader_of(in);
-    struct pb_field f;
-    int rc;
-    out->has_options = true;
-    while ((rc = pb_next(&r, &f)) == 1) {
-        if (f.number == OPTIONS_NO_PASSWORD && f.wire == PB_WIRE_VARINT) {
-            out->no_password = f.value != 0;
-        }
-    }
-    return rc;
-}
-
 /* Fills `roles` unless it is NULL. `*perm_count` is the sum over the user's roles. */
 static int user_parse(const struct auth *a, struct bytes row, struct bytes *roles,
                       struct auth_user *out, size_t *perm_count)
@@ -154,19 +130,22 @@ static int user_parse(const struct auth *a, struct bytes row, struct bytes *role
     struct pb_reader r = pb_reader_of(row);
     struct pb_field f;
     int rc;
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
     *out = (struct auth_user){.roles = roles};
     *perm_count = 0;
     while ((rc = pb_next(&r, &f)) == 1) {
         if (f.wire != PB_WIRE_LEN) continue;
         if (f.number == USER_NAME) out->name = f.data;
         if (f.number == USER_PASSWORD) out->hash = f.data;
-        if (f.number == USER_OPTIONS && options_parse(f.data, out) < 0) return E_CORRUPT;
+        if (f.number == USER_OPTIONS && pb_unpack_flat(f.data, &options.base) < 0) return E_CORRUPT;
+        out->has_options |= f.number == USER_OPTIONS;
         if (f.number != USER_ROLES) continue;
         const struct auth_role *role = auth_role_find(a, f.data);
         if (role != NULL) *perm_count += role->perm_count;
         if (roles != NULL) roles[out->role_count] = f.data;
         out->role_count++;
     }
+    out->no_password = options.no_password;
     return rc < 0 ? E_CORRUPT : 0;
 }
 
@@ -241,25 +220,17 @@ int auth__user_put(const struct auth_user *u, struct buf *out)
     for (size_t i = 0; rc == 0 && i < u->role_count; i++) {
         rc = pb_put_bytes(out, USER_ROLES, u->roles[i]);
     }
-    if (rc < 0 || !u->has_options) return rc;
-    rc = pb_put_len(out, USER_OPTIONS, u->no_password ? pb_uint_size(OPTIONS_NO_PASSWORD, 1) : 0);
-    return rc == 0 && u->no_password ? pb_put_uint(out, OPTIONS_NO_PASSWORD, 1) : rc;
+    const Authpb__UserAddOptions options = {PB_BASE(authpb__user_add_options),
+                                            .no_password = u->no_password};
+    return rc < 0 || !u->has_options ? rc : pb_pack_field(USER_OPTIONS, &options.base, out);
 }
 
 int auth_perm_put(const struct auth_perm *p, uint32_t number, struct buf *out)
 {
-    uint64_t type = (uint64_t)(int64_t)p->type;
-    size_t size = type == 0 ? 0 : pb_uint_size(PERM_TYPE, type);
-    if (p->key.len > 0) size += pb_len_size(PERM_KEY, p->key.len);
-    if (p->range_end.len > 0) size += pb_len_size(PERM_RANGE_END, p->range_end.len);
-    const int rc = buf_reserve(out, pb_len_size(number, size));
-    if (rc < 0) return rc;
-    uint8_t *at = pb_write_len(out->data + out->len, number, size);
-    if (type != 0) at = pb_write_uint(at, PERM_TYPE, type);
-    if (p->key.len > 0) at = pb_write_bytes(at, PERM_KEY, p->key);
-    if (p->range_end.len > 0) at = pb_write_bytes(at, PERM_RANGE_END, p->range_end);
-    out->len = (size_t)(at - out->data);
-    return 0;
+    const Authpb__Permission m = {PB_BASE(authpb__permission),
+                                  .permtype = (Authpb__Permission__Type)p->type,
+                                  .key = pb_binary(p->key), .range_end = pb_binary(p->range_end)};
+    return pb_pack_field(number, &m.base, out);
 }
 
 int auth__role_put(const struct auth_role *r, struct buf *out)

@@ -193,6 +193,41 @@ static void test_a_change_writes_only_its_rows_and_spares_the_old_version(void *
     test_heap_check_empty(&heap);
 }
 
+#define ROW(literal) bytes_of(literal, sizeof(literal) - 1)
+
+/* Reads the row of a user or role, and writes it again. */
+static void expect_same_row(const struct auth *a, bool is_user, struct bytes row)
+{
+    struct auth__record *r = NULL;
+    struct buf out;
+    buf_init(&out, a->alloc, 1024);
+    assert_int_equal(is_user ? auth__user_new(a, row, &r) : auth__role_new(a->alloc, row, &r), 0);
+    assert_int_equal(is_user ? auth__user_put(r->user, &out)
+                             : auth__role_put(&((struct auth__role *)r)->shown, &out),
+                     0);
+    assert_true(bytes_eq(buf_bytes(&out), row));
+    auth__record_unref(a->alloc, r);
+    buf_deinit(&out);
+}
+
+static void test_rows_keep_their_bytes_and_the_order_of_permissions(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    struct auth__record *r = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(auth_new(&heap.alloc, &a), 0);
+    expect_same_row(a, true, ROW("\n\1u\x12\1h\x1a\3r\0\xff"));
+    expect_same_row(a, true, ROW("\n\1u\x22\0"));
+    expect_same_row(a, true, ROW("\n\1u\x22\2\x08\1"));
+    expect_same_row(a, false, ROW("\n\1r\x12\x08\x08\2\x12\1z\x1a\1\0\x12\3\x12\1k\x12\0"));
+    expect_same_row(a, false, ROW("\n\1r\x12\x0b\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\1"));
+    assert_int_equal(auth__user_new(a, ROW("\x22\1\x08"), &r), E_CORRUPT);
+    assert_int_equal(auth__role_new(a->alloc, ROW("\x12\1\x08"), &r), E_CORRUPT);
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
 /* ---- simple tokens ---- */
 
 static void no_lock(void *arg)
@@ -458,6 +493,7 @@ int main(void)
         cmocka_unit_test(test_only_the_first_permission_of_a_key_is_replaced),
         cmocka_unit_test(test_many_permissions_stay_sorted),
         cmocka_unit_test(test_a_change_writes_only_its_rows_and_spares_the_old_version),
+        cmocka_unit_test(test_rows_keep_their_bytes_and_the_order_of_permissions),
         cmocka_unit_test(test_tokens_live_from_their_last_use_and_are_swept),
         cmocka_unit_test(test_a_learned_token_lives_from_when_the_member_was_current),
         cmocka_unit_test(test_only_a_loss_of_access_narrows),
