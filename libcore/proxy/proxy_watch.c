@@ -379,7 +379,7 @@ static void on_request(struct call *c, struct bytes msg)
 {
     struct watch_request q;
     struct stream *s = c->state != NULL ? c->state : stream_new(c);
-    int rc = s == NULL ? E_BUSY : proxy__watch_parse(msg, &q);
+    int rc = s == NULL ? E_BUSY : proxy__watch_parse(msg, c->p->alloc, &q);
     if (rc == 0) rc = handle(s, &q);
     if (rc < 0) {
         proxy__fail(c, rc);

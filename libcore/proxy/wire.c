@@ -1,5 +1,7 @@
 /* Field access on encoded messages, and a writer for nested ones. */
 #include "proxy/wire.h"
+#include "etcdserverpb.pb-c.h"
+#include "pb/unpack.h"
 
 bool proxy__is_open_end(struct bytes end)
 {
@@ -75,65 +77,38 @@ bool proxy__range_parse(struct bytes msg, struct range_request *out)
     return rc == 0;
 }
 
-static void take_filter(struct watch_request *q, uint64_t type)
+static struct watch_request create_of(const Etcdserverpb__WatchCreateRequest *m)
 {
-    if (type <= EVENT_TYPE_DELETE) q->filters |= (uint8_t)(1U << type);
+    struct watch_request q = {
+        .id = m->watch_id,
+        .range = {bytes_of(m->key.data, m->key.len), bytes_of(m->range_end.data, m->range_end.len)},
+        .start = m->start_revision,
+        .prev_kv = m->prev_kv,
+        .progress = m->progress_notify,
+        .fragment = m->fragment};
+    for (size_t i = 0; i < m->n_filters; i++) {
+        const uint32_t type = (uint32_t)m->filters[i];
+        if (type <= EVENT_TYPE_DELETE) q.filters |= (uint8_t)(1U << type);
+    }
+    return q;
 }
 
-static int take_packed_filters(struct watch_request *q, struct bytes packed)
+int proxy__watch_parse(struct bytes msg, const struct alloc *alloc, struct watch_request *out)
 {
-    struct pb_reader r = pb_reader_of(packed);
-    while (r.at != r.end) {
-        uint64_t type = 0;
-        if (pb_read_varint(&r, &type) < 0) return E_PROTO;
-        take_filter(q, type);
+    static const struct pb_unpack_opts UNPACK = {.alias = true};
+    ProtobufCMessage *unpacked = NULL;
+    struct arena arena;
+    arena_init(&arena, alloc, pb_bounds_default.memory_max);
+    int rc = pb_unpack_opts(&etcdserverpb__watch_request__descriptor, msg, &UNPACK, &arena,
+                            &unpacked, NULL);
+    if (rc == 0) {
+        const Etcdserverpb__WatchRequest *m = (const Etcdserverpb__WatchRequest *)unpacked;
+        const uint32_t kind = m->request_union_case;
+        *out = kind == WATCH_CREATE ? create_of(m->create_request) : (struct watch_request){0};
+        if (kind == WATCH_CANCEL) out->id = m->cancel_request->watch_id;
+        out->kind = kind;
     }
-    return 0;
-}
-
-static int take_create_field(struct watch_request *q, const struct pb_field *f)
-{
-    if (take_range_field(f, &q->range)) return 0;
-    if (f->number == CREATE_FILTERS && f->wire == PB_WIRE_LEN)
-        return take_packed_filters(q, f->data);
-    if (f->wire != PB_WIRE_VARINT) return 0;
-    switch (f->number) {
-    case CREATE_START: q->start = (int64_t)f->value; break;
-    case CREATE_PROGRESS: q->progress = f->value != 0; break;
-    case CREATE_FILTERS: take_filter(q, f->value); break;
-    case CREATE_PREV_KV: q->prev_kv = f->value != 0; break;
-    case CREATE_ID: q->id = (int64_t)f->value; break;
-    case CREATE_FRAGMENT: q->fragment = f->value != 0; break;
-    default: break;
-    }
-    return 0;
-}
-
-static int take_watch_body(struct watch_request *q, struct bytes body)
-{
-    struct pb_reader r = pb_reader_of(body);
-    struct pb_field f;
-    int rc = 0;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (q->kind == WATCH_CREATE && take_create_field(q, &f) < 0) return E_PROTO;
-        if (q->kind == WATCH_CANCEL && f.number == 1 && f.wire == PB_WIRE_VARINT)
-            q->id = (int64_t)f.value;
-    }
-    return rc;
-}
-
-int proxy__watch_parse(struct bytes msg, struct watch_request *out)
-{
-    struct pb_reader r = pb_reader_of(msg);
-    struct pb_field f;
-    int rc = 0;
-    *out = (struct watch_request){0};
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.number > WATCH_PROGRESS || f.wire != PB_WIRE_LEN) continue;
-        /* In a oneof the last member wins, and repetitions of one member are merged. */
-        if (f.number != out->kind) *out = (struct watch_request){.kind = f.number};
-        if (take_watch_body(out, f.data) < 0) return E_PROTO;
-    }
+    arena_deinit(&arena);
     return rc;
 }
 

@@ -22,14 +22,8 @@ enum { KV_CREATE_REVISION = 2, KV_MOD_REVISION = 3, KV_VALUE = 5, KV_LEASE = 6 }
 enum { EVENT_TYPE = 1, EVENT_KV = 2, EVENT_PREV_KV = 3, EVENT_TYPE_DELETE = 1 };
 enum { LEASE_ID = 2, LEASE_TTL = 3, LEASE_KEYS = 5 }; /* of the responses */
 enum { WATCH_CREATE = 1, WATCH_CANCEL = 2, WATCH_PROGRESS = 3 };
-enum {
-    CREATE_START = 3,
-    CREATE_PROGRESS = 4,
-    CREATE_FILTERS = 5,
-    CREATE_PREV_KV = 6,
-    CREATE_ID = 7,
-    CREATE_FRAGMENT = 8
-};
+enum { CREATE_START = 3, CREATE_PROGRESS = 4, CREATE_FILTERS = 5, CREATE_PREV_KV = 6 };
+enum { CREATE_ID = 7 };
 enum {
     WATCHED_ID = 2,
     WATCHED_CREATED = 3,
@@ -83,8 +77,8 @@ struct watch_request {
     bool fragment;
 };
 
-/* Parses a WatchRequest; `out` points into `msg`. Errors: E_PROTO. */
-int proxy__watch_parse(struct bytes msg, struct watch_request *out);
+/* Parses a WatchRequest; `out` points into `msg`. Errors: those of pb_unpack(). */
+int proxy__watch_parse(struct bytes msg, const struct alloc *alloc, struct watch_request *out);
 
 /* --- writing ---------------------------------------------------------------------------------- */
 

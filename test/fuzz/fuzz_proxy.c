@@ -56,7 +56,7 @@ static void check_watch(struct bytes in, struct arena *arena)
 {
     ProtobufCMessage *msg = NULL;
     struct watch_request ours;
-    int rc = proxy__watch_parse(in, &ours);
+    int rc = proxy__watch_parse(in, arena->alloc, &ours);
     if (pb_unpack(&etcdserverpb__watch_request__descriptor, in, arena, &msg, NULL) < 0) return;
     const Etcdserverpb__WatchRequest *theirs = (const void *)msg;
     ASSERT(rc == 0);

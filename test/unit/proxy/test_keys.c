@@ -134,6 +134,29 @@ static void test_a_registration_becomes_a_member(void **state)
     assert_true(test_heap_every_failure(register_and_list, NULL) > 3);
 }
 
+static void parse_watches(struct test_heap *heap, void *arg)
+{
+    struct watch_request q;
+    /* A cancellation, then two parts of a creation with an unknown field and three filters. */
+    int rc = proxy__watch_parse(BYTES("\x12\2\x08\7"
+                                      "\n\x0c\n\1k\x18\5\x2a\2\1\2\x78\x81\1"
+                                      "\n\x09\x12\1l\x20\1\x38\3\x28\1"),
+                                &heap->alloc, &q);
+    assert_int_equal(rc, heap->failure_count > 0 ? E_NOMEM : 0);
+    if (rc < 0) return;
+    assert_true(q.kind == WATCH_CREATE && q.id == 3 && q.start == 5 && q.filters == 2);
+    assert_true(bytes_eq(q.range.key, BYTES("k")) && bytes_eq(q.range.end, BYTES("l")));
+    assert_true(q.progress && !q.prev_kv && !q.fragment);
+    rc = proxy__watch_parse(BYTES("\x12\2\x08\7"), &heap->alloc, &q);
+    assert_true(rc == E_NOMEM || (q.kind == WATCH_CANCEL && q.id == 7));
+    assert_int_equal(proxy__watch_parse(BYTES("\n\1\x18"), &heap->alloc, &q), E_PROTO);
+}
+
+static void test_a_watch_request_is_read_as_a_member_reads_it(void **state)
+{
+    assert_true(test_heap_every_failure(parse_watches, NULL) > 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -144,6 +167,7 @@ int main(void)
         cmocka_unit_test(test_nested_lengths_grow_with_their_keys),
         cmocka_unit_test(test_nesting_is_limited),
         cmocka_unit_test(test_a_registration_becomes_a_member),
+        cmocka_unit_test(test_a_watch_request_is_read_as_a_member_reads_it),
     };
     return cmocka_run_group_tests_name("proxy: keys", tests, NULL, NULL);
 }
