@@ -108,18 +108,6 @@ static bool request_is_put(struct bytes data, struct apply__request *out)
 
 /* ---- the long way ---------------------------------------------------------------------------- */
 
-/* Returns the last field `number` with a length; its data is NULL if there is none. */
-static struct bytes field_of(struct bytes message, uint32_t number)
-{
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    struct bytes found = BYTES_EMPTY;
-    while (pb_next(&r, &f) == 1) {
-        if (f.number == number && f.wire == PB_WIRE_LEN) found = f.data;
-    }
-    return found;
-}
-
 static bool is_cluster_path(struct bytes path)
 {
     struct bytes head = bytes_str("/0/members/");
@@ -133,12 +121,12 @@ static bool is_cluster_path(struct bytes path)
  * method, so either form has that field. */
 static enum apply__v2 v2_kind(struct bytes data)
 {
-    struct bytes second = field_of(data, FIELD_V2);
+    struct bytes second = pb_last(data, FIELD_V2);
     if (second.data == NULL) return APPLY__V2_NONE;
-    struct bytes request = field_of(data, V2_PATH).data != NULL ? data : second;
-    bool is_put = bytes_eq(field_of(request, V2_METHOD), bytes_str("PUT"));
-    return is_put && is_cluster_path(field_of(request, V2_PATH)) ? APPLY__V2_CLUSTER
-                                                                 : APPLY__V2_KEYS;
+    struct bytes request = pb_last(data, V2_PATH).data != NULL ? data : second;
+    bool is_put = bytes_eq(pb_last(request, V2_METHOD), bytes_str("PUT"));
+    return is_put && is_cluster_path(pb_last(request, V2_PATH)) ? APPLY__V2_CLUSTER
+                                                                : APPLY__V2_KEYS;
 }
 
 struct apply_hazard apply_hazard_of(const struct pb_entry *e)
@@ -152,7 +140,7 @@ struct apply_hazard apply_hazard_of(const struct pb_entry *e)
         hazard.only_puts &= f.number == FIELD_PUT || f.number == FIELD_HEADER;
         if (f.wire != PB_WIRE_LEN) continue;
         if (f.number == FIELD_V2) hazard.always = true;
-        if (f.number == FIELD_VERSION_SET) hazard.version = field_of(f.data, VERSION_SET_TEXT);
+        if (f.number == FIELD_VERSION_SET) hazard.version = pb_last(f.data, VERSION_SET_TEXT);
     }
     return hazard;
 }
@@ -209,8 +197,7 @@ static bool may_delete_onwards(struct bytes txn)
 
 bool apply_may_keep_deleted(const struct pb_entry *e, const struct alloc *alloc)
 {
-    const struct bytes txn = e->type == PB_ENTRY_NORMAL ? field_of(e->data, FIELD_TXN)
-                                                        : BYTES_EMPTY;
+    const struct bytes txn = e->type == PB_ENTRY_NORMAL ? pb_last(e->data, FIELD_TXN) : BYTES_EMPTY;
     if (!may_delete_onwards(txn)) return false;
     struct arena arena;
     ProtobufCMessage *base = NULL;

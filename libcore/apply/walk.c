@@ -168,13 +168,6 @@ static int measure(const Etcdserverpb__TxnRequest *r, struct stack *sizes)
     return rc;
 }
 
-static int put_message(struct buf *out, uint32_t number, const ProtobufCMessage *m)
-{
-    const size_t bytes = pb_packed_size(m);
-    int rc = pb_put_len(out, number, bytes);
-    return rc < 0 ? rc : pb_pack_sized(m, bytes, out);
-}
-
 static int put_op(struct buf *out, uint32_t number, const Etcdserverpb__RequestOp *op)
 {
     const ProtobufCMessage *m = op_request(op);
@@ -193,7 +186,7 @@ static int put_txn_head(const struct apply__walk *w, size_t bytes, struct buf *o
         if (rc == 0) rc = pb_put_len(out, OP_TXN, bytes);
     }
     for (size_t i = 0; rc == 0 && i < w->level->txn->n_compare; i++) {
-        rc = put_message(out, TXN_COMPARE, &w->level->txn->compare[i]->base);
+        rc = pb_pack_field(TXN_COMPARE, &w->level->txn->compare[i]->base, out);
     }
     return rc;
 }

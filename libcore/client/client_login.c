@@ -74,16 +74,12 @@ int client_user_put_login(struct client_user *u, bool alone, struct buf *out)
 
 int client_user_take_login(struct client_user *u, int rc, struct bytes response)
 {
-    struct pb_reader r = pb_reader_of(response);
-    struct pb_field f;
+    const struct pb_field token = pb_first(response, TOKEN_FIELD);
     if (rc < 0 && rc != E_AUTH_NOT_ENABLED) return rc;
     buf_reset(&u->token);
-    while (rc == 0 && pb_next(&r, &f) > 0) {
-        if (f.number != TOKEN_FIELD || f.wire != PB_WIRE_LEN) continue;
-        u->token_count++;
-        return buf_put_bytes(&u->token, f.data);
-    }
-    return 0;
+    if (rc != 0 || token.wire != PB_WIRE_LEN) return 0;
+    u->token_count++;
+    return buf_put_bytes(&u->token, token.data);
 }
 
 /* A member takes a caller without a token for the user of its certificate, even of one without a

@@ -3,6 +3,7 @@
 
 #include "client/client_int.h"
 #include "client/watch.h"
+#include "pb/pack.h"
 
 enum {
     ALL_WATCHERS = -1, /* the ID in the response to a progress request */
@@ -40,8 +41,8 @@ static int send_create(struct client_watch *w, struct client_watcher *t)
         ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NOPUT;
     Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
     Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    create.key = (ProtobufCBinaryData){t->key.len, (uint8_t *)(uintptr_t)t->key.data};
-    create.range_end = (ProtobufCBinaryData){t->end.len, (uint8_t *)(uintptr_t)t->end.data};
+    create.key = pb_binary(t->key);
+    create.range_end = pb_binary(t->end);
     create.start_revision = t->next;
     create.prev_kv = t->prev_kv;
     create.filters = &no_put;

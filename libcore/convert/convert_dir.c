@@ -8,13 +8,14 @@
  * log locked; that lock is taken here for the whole time. */
 #include <stdio.h>
 
+#include "authpb.pb-c.h"
 #include "backend/walk.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "convert/convert.h"
 #include "convert/convert_int.h"
 #include "convert/publish.h"
-#include "pb/wire.h"
+#include "pb/unpack.h"
 #include "snap/marker.h"
 #include "wal/wal_fs.h"
 
@@ -237,7 +238,7 @@ int convert_dir_takes_leftover(const struct convert_dir_opts *o, struct errmsg *
 
 /* --- users --------------------------------------------------------------------------------------------------- */
 
-enum { BCRYPT_BYTES_MIN = 59, USER_PASSWORD_FIELD = 2 };
+enum { BCRYPT_BYTES_MIN = 59 };
 
 bool convert_hash_is_portable(struct bytes password)
 {
@@ -248,14 +249,9 @@ bool convert_hash_is_portable(struct bytes password)
 /* A user whose message cannot be read is none that upstream could read. */
 static bool user_is_portable(struct bytes user)
 {
-    struct pb_reader r = pb_reader_of(user);
-    struct pb_field f;
-    struct bytes password = BYTES_EMPTY;
-    int rc = 0;
-    while ((rc = pb_next(&r, &f)) == 1) {
-        if (f.number == USER_PASSWORD_FIELD && f.wire == PB_WIRE_LEN) password = f.data;
-    }
-    return rc == 0 && convert_hash_is_portable(password);
+    Authpb__User m = AUTHPB__USER__INIT;
+    return pb_unpack_flat(user, &m.base) == 0 &&
+           convert_hash_is_portable(bytes_of(m.password.data, m.password.len));
 }
 
 int convert_count_unportable_users(const struct convert_source *s, convert_user_fn each, void *arg,

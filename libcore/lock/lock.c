@@ -42,15 +42,10 @@ bool lock_contends(const struct lock_claim *claim, const Mvccpb__KeyValue *kv)
 
 /* --- parts of requests ------------------------------------------------------------------------ */
 
-static ProtobufCBinaryData binary(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
-
 static Etcdserverpb__RangeRequest own_key(const struct lock_claim *claim)
 {
     Etcdserverpb__RangeRequest r = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    r.key = binary(claim->key);
+    r.key = pb_binary(claim->key);
     r.keys_only = true;
     return r;
 }
@@ -58,8 +53,8 @@ static Etcdserverpb__RangeRequest own_key(const struct lock_claim *claim)
 Etcdserverpb__RangeRequest lock_oldest(const struct lock_claim *claim)
 {
     Etcdserverpb__RangeRequest r = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    r.key = binary(claim->prefix);
-    r.range_end = binary(claim->prefix_end);
+    r.key = pb_binary(claim->prefix);
+    r.range_end = pb_binary(claim->prefix_end);
     r.limit = 1;
     r.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
     r.sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__ASCEND;
@@ -78,8 +73,8 @@ Etcdserverpb__RangeRequest lock__youngest_before(const struct lock_claim *claim)
 static Etcdserverpb__PutRequest put_of(const struct lock_claim *claim, struct bytes value)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    put.key = binary(claim->key);
-    put.value = binary(value);
+    put.key = pb_binary(claim->key);
+    put.value = pb_binary(value);
     put.lease = claim->lease;
     return put;
 }
@@ -199,7 +194,7 @@ int lock_put_watch_delete(struct bytes key, int64_t revision, struct buf *out)
     Etcdserverpb__WatchCreateRequest__FilterType no_put =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__FILTER_TYPE__NOPUT;
     Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    create.key = binary(key);
+    create.key = pb_binary(key);
     create.filters = &no_put;
     create.n_filters = 1;
     return put_watch(&create, revision, out);
@@ -208,8 +203,8 @@ int lock_put_watch_delete(struct bytes key, int64_t revision, struct buf *out)
 int lock_put_watch_all(const struct lock_claim *claim, int64_t revision, struct buf *out)
 {
     Etcdserverpb__WatchCreateRequest create = ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    create.key = binary(claim->prefix);
-    create.range_end = binary(claim->prefix_end);
+    create.key = pb_binary(claim->prefix);
+    create.range_end = pb_binary(claim->prefix_end);
     return put_watch(&create, revision, out);
 }
 

@@ -145,8 +145,8 @@ static void export_batch(struct otlp *o, size_t count)
     int rc = make_request(o);
     if (rc == 0) rc = send_request(o);
     /* The response's partial_success.rejected_spans. */
-    const struct bytes partial = otlp__field(buf_bytes(&o->response), 1).data;
-    uint64_t lost = rc < 0 ? count : otlp__field(partial, 1).value;
+    const struct bytes partial = pb_first(buf_bytes(&o->response), 1).data;
+    uint64_t lost = rc < 0 ? count : pb_first(partial, 1).value;
     if (lost > count) lost = count;
     tracer_count(o->tracer, (struct tracer_counts){.exported = count - lost, .dropped = lost});
 }

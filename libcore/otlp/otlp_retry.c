@@ -5,30 +5,21 @@
 #include "base/text.h"
 #include "os/heap.h"
 #include "otlp/retry_int.h"
+#include "pb/wire.h"
 
 enum { DETAILS_BYTES_MAX = 64 * 1024, FIELD_DETAILS = 3 };
-
-struct pb_field otlp__field(struct bytes message, uint32_t number)
-{
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    while (pb_next(&r, &f) > 0) {
-        if (f.number == number) return f;
-    }
-    return (struct pb_field){0};
-}
 
 static struct otlp_retry find_retry_info(struct bytes status)
 {
     struct pb_reader r = pb_reader_of(status);
     struct pb_field any;
     while (pb_next(&r, &any) > 0) {
-        const struct bytes type = otlp__field(any.data, 1).data;
+        const struct bytes type = pb_first(any.data, 1).data;
         if (any.number != FIELD_DETAILS) continue;
         if (!bytes_eq(type, bytes_str("type.googleapis.com/google.rpc.RetryInfo"))) continue;
-        const struct bytes delay = otlp__field(otlp__field(any.data, 2).data, 1).data;
-        const uint64_t s = (uint32_t)otlp__field(delay, 1).value;
-        const uint64_t ns = (uint32_t)otlp__field(delay, 2).value;
+        const struct bytes delay = pb_first(pb_first(any.data, 2).data, 1).data;
+        const uint64_t s = (uint32_t)pb_first(delay, 1).value;
+        const uint64_t ns = (uint32_t)pb_first(delay, 2).value;
         return (struct otlp_retry){true, s * 1000 + ns / 1000000};
     }
     return (struct otlp_retry){.allowed = false};

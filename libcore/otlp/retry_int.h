@@ -4,7 +4,6 @@
 #define OTLP_RETRY_INT_H
 
 #include "grpc/grpc_client.h"
-#include "pb/wire.h"
 
 struct otlp_retry {
     bool allowed;
@@ -13,8 +12,5 @@ struct otlp_retry {
 
 /* Judges the end of an export. Borrows `status`. */
 struct otlp_retry otlp__retry_of(const struct grpc_status *status);
-
-/* Returns the first field of `message` with that number, or an empty field. */
-struct pb_field otlp__field(struct bytes message, uint32_t number);
 
 #endif

@@ -3,24 +3,16 @@
  * concatenation of its fields. */
 #include "base/err.h"
 #include "pb/pack.h"
-#include "pb/wire.h"
 #include "print/print_int.h"
 
-enum { FIELD_HEADER = 1, FIELD_KVS = 2, FIELD_MORE = 3, FIELD_COUNT = 4 };
-
-static int packed(int rc, struct errmsg *em)
+/* Prints the fields that `part` has. */
+static int put_part(struct cli_out *o, Etcdserverpb__RangeResponse part, struct errmsg *em)
 {
-    return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
-}
-
-/* A message inside the message. */
-static int put_message(struct cli_out *o, uint32_t number, const ProtobufCMessage *m)
-{
-    int rc = pb_put_len(&o->buf, number, pb_packed_size(m));
-    if (rc == 0) rc = pb_pack(m, &o->buf);
+    part.base.descriptor = &etcdserverpb__range_response__descriptor;
+    int rc = pb_pack(&part.base, &o->buf);
     /* Nothing more: lets what was gathered be written. */
     cli_put_bytes(o, BYTES_EMPTY);
-    return rc;
+    return rc < 0 ? cli_fail(em, CLI_ERROR, "%s", err_text(rc)) : CLI_OK;
 }
 
 int cli_range_begin(struct cli_printer *p, const Etcdserverpb__ResponseHeader *h, struct errmsg *em)
@@ -36,7 +28,7 @@ int cli_range_begin(struct cli_printer *p, const Etcdserverpb__ResponseHeader *h
     }
     case CLI_FIELDS: fields__header(p, h); return CLI_OK;
     case CLI_PROTOBUF:
-        return packed(h == NULL ? 0 : put_message(p->out, FIELD_HEADER, &h->base), em);
+        return put_part(p->out, (Etcdserverpb__RangeResponse){.header = (void *)(uintptr_t)h}, em);
     case CLI_TABLE: break;
     }
     return cli__unsupported(p, em);
@@ -62,7 +54,11 @@ int cli_range_pair(struct cli_printer *p, const Mvccpb__KeyValue *kv, bool first
         json__kv(p->out, kv);
         return CLI_OK;
     case CLI_FIELDS: fields__kv(p, "", kv); return CLI_OK;
-    case CLI_PROTOBUF: return packed(put_message(p->out, FIELD_KVS, &kv->base), em);
+    case CLI_PROTOBUF:
+        return put_part(p->out,
+                        (Etcdserverpb__RangeResponse){
+                            .n_kvs = 1, .kvs = &(Mvccpb__KeyValue *){(void *)(uintptr_t)kv}},
+                        em);
     case CLI_JSONL:
         cli_put_pair(p->out, kv, !p->keys_only);
         cli_put(p->out, "\n");
@@ -74,7 +70,6 @@ int cli_range_pair(struct cli_printer *p, const Mvccpb__KeyValue *kv, bool first
 
 int cli_range_end(struct cli_printer *p, bool any, bool more, int64_t count, struct errmsg *em)
 {
-    int rc = 0;
     switch (p->format) {
     case CLI_SIMPLE:
     case CLI_JSONL: return CLI_OK;
@@ -91,9 +86,7 @@ int cli_range_end(struct cli_printer *p, bool any, bool more, int64_t count, str
         fields__int(p, "Count", count);
         return CLI_OK;
     case CLI_PROTOBUF:
-        if (more) rc = pb_put_uint(&p->out->buf, FIELD_MORE, 1);
-        if (rc == 0 && count != 0) rc = pb_put_uint(&p->out->buf, FIELD_COUNT, (uint64_t)count);
-        return packed(rc, em);
+        return put_part(p->out, (Etcdserverpb__RangeResponse){.more = more, .count = count}, em);
     case CLI_TABLE: break;
     }
     return cli__unsupported(p, em);

@@ -85,8 +85,8 @@ static int pack_range(const struct rpc_range *r, struct buf *out)
 {
     Etcdserverpb__RangeRequest q;
     etcdserverpb__range_request__init(&q);
-    q.key = (ProtobufCBinaryData){r->opts.key.len, (uint8_t *)(uintptr_t)r->opts.key.data};
-    q.range_end = (ProtobufCBinaryData){r->opts.end.len, (uint8_t *)(uintptr_t)r->opts.end.data};
+    q.key = pb_binary(r->opts.key);
+    q.range_end = pb_binary(r->opts.end);
     q.limit = r->opts.limit;
     q.revision = r->revision;
     q.sort_order = (Etcdserverpb__RangeRequest__SortOrder)r->opts.order;

@@ -5,7 +5,9 @@
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "pb/raftpb.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
+#include "raftpb.pb-c.h"
 #include "snap/snap_int.h"
 #include "wal/wal_conf.h"
 
@@ -23,27 +25,16 @@ static int refuse(struct errmsg *em, int rc, const char *what)
     return rc;
 }
 
-/* Whether `data` is a row of well-formed fields. */
-static bool well_formed(struct bytes data)
-{
-    struct pb_reader in = pb_reader_of(data);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&in, &f)) == 1) {}
-    return rc == 0;
-}
-
 static int decode_metadata(struct bytes data, struct snap *out)
 {
-    struct pb_reader in = pb_reader_of(data);
-    struct pb_field f;
-    int rc;
-    while ((rc = pb_next(&in, &f)) == 1) {
-        if (f.number == 1 && f.wire == PB_WIRE_LEN) out->conf = f.data;
-        if (f.number == 2 && f.wire == PB_WIRE_VARINT) out->index = f.value;
-        if (f.number == 3 && f.wire == PB_WIRE_VARINT) out->term = f.value;
-    }
-    return rc == 0 && well_formed(out->conf) ? 0 : E_CORRUPT;
+    Raftpb__SnapshotMetadata meta = RAFTPB__SNAPSHOT_METADATA__INIT;
+    Raftpb__ConfState conf = RAFTPB__CONF_STATE__INIT;
+    const struct bytes encoded = pb_last(data, 1);
+    if (encoded.data != NULL) out->conf = encoded;
+    int rc = pb_unpack_flat(data, &meta.base);
+    if (meta.has_index) out->index = meta.index;
+    if (meta.has_term) out->term = meta.term;
+    return rc < 0 ? rc : pb_unpack_flat(out->conf, &conf.base);
 }
 
 static int decode_inner(struct bytes data, struct snap *out)

@@ -4,24 +4,13 @@
 #include <inttypes.h>
 
 #include "base/err.h"
+#include "etcdserverpb_v2.pb-c.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 
-/* Fields of etcdserverpb.Request. Saved nodes keep their created index in SINCE. */
-enum {
-    METHOD = 2,
-    PATH = 3,
-    VALUE = 4,
-    IS_DIR = 5,
-    PREV_VALUE = 6,
-    PREV_INDEX = 7,
-    PREV_EXIST = 8,
-    EXPIRATION = 9,
-    SINCE = 11,
-    RECURSIVE = 12,
-    TIME = 15,
-    REFRESH = 17,
-    FIELD_COUNT
-};
+/* Fields of etcdserverpb.Request. Its strings may hold any bytes, which protobuf-c cannot write.
+ * Saved nodes keep their created index in SINCE. */
+enum { METHOD = 2, PATH = 3, VALUE = 4, IS_DIR = 5, PREV_VALUE = 6, EXPIRATION = 9, SINCE = 11 };
 
 /* --- nodes ------------------------------------------------------------------------------------ */
 
@@ -128,26 +117,21 @@ int v2__store_add(struct v2_store *s, struct bytes path, const struct v2_record 
 
 int v2__store_decode(struct bytes message, struct v2_store_request *out)
 {
-    struct pb_field fields[FIELD_COUNT] = {{.number = 0}};
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    int rc = 0;
-    while ((rc = pb_next(&r, &f)) == 1) {
-        if (f.number < FIELD_COUNT) fields[f.number] = f;
-    }
-    *out = (struct v2_store_request){.method = fields[METHOD].data,
-                                     .path = fields[PATH].data,
-                                     .record = {.dir = fields[IS_DIR].value != 0,
-                                                .created = (int64_t)fields[SINCE].value,
-                                                .expires_ns = (int64_t)fields[EXPIRATION].value,
-                                                .refresh = fields[REFRESH].value != 0,
-                                                .value = fields[VALUE].data},
-                                     .prev_value = fields[PREV_VALUE].data,
-                                     .prev_index = fields[PREV_INDEX].value,
-                                     .has_prev_exist = fields[PREV_EXIST].number != 0,
-                                     .prev_exist = fields[PREV_EXIST].value != 0,
-                                     .recursive = fields[RECURSIVE].value != 0,
-                                     .time_ns = (int64_t)fields[TIME].value};
+    Etcdserverpb__Request m = ETCDSERVERPB__REQUEST__INIT;
+    const int rc = pb_unpack_flat(message, &m.base);
+    *out = (struct v2_store_request){.method = pb_last(message, METHOD),
+                                     .path = pb_last(message, PATH),
+                                     .record = {.dir = m.dir,
+                                                .created = (int64_t)m.since,
+                                                .expires_ns = m.expiration,
+                                                .refresh = m.refresh,
+                                                .value = pb_last(message, VALUE)},
+                                     .prev_value = pb_last(message, PREV_VALUE),
+                                     .prev_index = m.previndex,
+                                     .has_prev_exist = m.has_prevexist,
+                                     .prev_exist = m.prevexist,
+                                     .recursive = m.recursive,
+                                     .time_ns = m.time};
     /* v2's authentication creates "/2/users/". */
     if (out->path.len > 1 && out->path.data[out->path.len - 1] == '/') out->path.len--;
     return rc < 0 ? E_CORRUPT : 0;

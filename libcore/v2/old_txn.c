@@ -15,27 +15,17 @@ enum { TXN_SUCCESS = 2, TXN_FAILURE = 3 };
 enum { OP_PUT = 2, OP_TXN = 4 };
 enum { PUT_LEASE = 3, PUT_PREV_KV = 4 };
 
-/* Returns a field with the number 0 if `message` lacks it. */
-static struct pb_field field_of(struct bytes message, uint32_t number)
-{
-    struct pb_field f;
-    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
-        if (f.number == number) return f;
-    }
-    return (struct pb_field){.number = 0};
-}
-
 static struct bytes data_of(struct bytes message, uint32_t number)
 {
-    const struct pb_field f = field_of(message, number);
+    const struct pb_field f = pb_first(message, number);
     return f.number != 0 && f.wire == PB_WIRE_LEN ? f.data : BYTES_EMPTY;
 }
 
 static bool is_checked_less(struct bytes op)
 {
     const struct bytes put = data_of(op, OP_PUT);
-    return data_of(op, OP_TXN).len > 0 || field_of(put, PUT_LEASE).number != 0 ||
-           field_of(put, PUT_PREV_KV).number != 0;
+    return data_of(op, OP_TXN).len > 0 || pb_first(put, PUT_LEASE).number != 0 ||
+           pb_first(put, PUT_PREV_KV).number != 0;
 }
 
 bool v2_is_old_txn(struct bytes entry)
@@ -63,7 +53,7 @@ static int find(void *arg, const struct wal_step *step, struct errmsg *em)
     const struct pb_entry *e = &step->entry;
     if (step->record.type != WAL_ENTRY || e->type != PB_ENTRY_NORMAL || e->index <= s->applied)
         return 0;
-    s->auth_enabled |= field_of(e->data, REQUEST_AUTH_ENABLE).number != 0;
+    s->auth_enabled |= pb_first(e->data, REQUEST_AUTH_ENABLE).number != 0;
     if (s->auth_enabled && v2_is_old_txn(e->data)) s->found = e->index;
     return s->found != 0;
 }

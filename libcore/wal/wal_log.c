@@ -3,8 +3,9 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "pb/wire.h"
+#include "pb/unpack.h"
 #include "wal/wal_int.h"
+#include "walpb.pb-c.h"
 
 enum { RUNS_BYTES_MAX = 256 << 20 }; /* ten million leader changes */
 
@@ -76,15 +77,9 @@ static const char *judge_state(const struct wal_log *log, struct wal_step *s)
  * whose entries never followed each other. */
 static const char *judge_snapshot(const struct wal_log *log, struct wal_step *s)
 {
-    enum { INDEX = 1, TERM = 2 };
-    struct pb_reader in = pb_reader_of(s->record.data);
-    struct pb_field f;
-    int rc = 0;
-    while ((rc = pb_next(&in, &f)) == 1) {
-        if (f.wire == PB_WIRE_VARINT && f.number == INDEX) s->snapshot.index = f.value;
-        if (f.wire == PB_WIRE_VARINT && f.number == TERM) s->snapshot.term = f.value;
-    }
-    if (rc < 0) return "snapshot record does not parse";
+    Walpb__Snapshot m = WALPB__SNAPSHOT__INIT;
+    if (pb_unpack_flat(s->record.data, &m.base) < 0) return "snapshot record does not parse";
+    s->snapshot = (struct wal_snapshot){.index = m.index, .term = m.term};
     s->known_term = wal_log_term(log, s->snapshot.index);
     if (s->known_term != 0 && s->known_term != s->snapshot.term) s->void_from = s->snapshot.index;
     s->received = s->void_from != 0 || s->snapshot.index > log->last;

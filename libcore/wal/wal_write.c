@@ -9,11 +9,13 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 #include "wal/wal_change.h"
 #include "wal/wal_conf.h"
 #include "wal/wal_int.h"
 #include "wal/wal_terms.h"
+#include "walpb.pb-c.h"
 
 /* The fields of an entry before its data bytes: type, term, index, tag and length. */
 enum { ENTRY_HEAD_BYTES_MAX = 4 * (1 + PB_VARINT_BYTES_MAX) };
@@ -204,12 +206,9 @@ static int note_record(struct wal *w, const struct wal_record *rec, bool apply)
         if (apply) w->state = (struct raft_hard_state){s.term, s.vote, s.commit};
     }
     if (rec->type == WAL_SNAPSHOT) {
-        struct pb_reader in = pb_reader_of(rec->data);
-        struct pb_field f;
-        int rc;
-        while ((rc = pb_next(&in, &f)) == 1)
-            if (apply && f.number == 1 && f.value > w->last_index) w->last_index = f.value;
-        if (rc < 0) return E_CORRUPT;
+        Walpb__Snapshot m = WALPB__SNAPSHOT__INIT;
+        if (pb_unpack_flat(rec->data, &m.base) < 0) return E_CORRUPT;
+        if (apply && m.index > w->last_index) w->last_index = m.index;
     }
     return 0;
 }
@@ -282,25 +281,13 @@ enum { SNAPSHOT_COMPACTED = 1000, SNAPSHOT_IMPORTED = 1001, SNAPSHOT_TERMS = 100
 
 struct wal_change wal_change_of(struct bytes record)
 {
-    struct wal_change change = {0, 0};
-    struct pb_reader r = pb_reader_of(record);
-    struct pb_field f;
-    while (pb_next(&r, &f) == 1) {
-        if (f.wire != PB_WIRE_VARINT) continue;
-        if (f.number == SNAPSHOT_COMPACTED) change.compacted = (int64_t)f.value;
-        if (f.number == SNAPSHOT_IMPORTED) change.imported = (int64_t)f.value;
-    }
-    return change;
+    return (struct wal_change){.compacted = (int64_t)pb_first(record, SNAPSHOT_COMPACTED).value,
+                               .imported = (int64_t)pb_first(record, SNAPSHOT_IMPORTED).value};
 }
 
 struct bytes wal_terms_of(struct bytes record)
 {
-    struct pb_reader r = pb_reader_of(record);
-    struct pb_field f;
-    while (pb_next(&r, &f) == 1) {
-        if (f.wire == PB_WIRE_LEN && f.number == SNAPSHOT_TERMS) return f.data;
-    }
-    return BYTES_EMPTY;
+    return pb_first(record, SNAPSHOT_TERMS).data;
 }
 
 static int save_snapshot(struct wal *w, struct wal_snapshot snap,

@@ -58,20 +58,9 @@ int op_put(const struct op *op, bool nests, struct buf *txn)
     return pb_writer_give(&w, txn);
 }
 
-/* Returns the first field with this number (0: with any), or an empty one. */
-static struct pb_field field(struct bytes message, uint32_t number)
-{
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    while (pb_next(&r, &f) > 0) {
-        if (f.number == number || number == 0) return f;
-    }
-    return (struct pb_field){.number = 0};
-}
-
 static struct pb_field first_request(struct bytes ops)
 {
-    return field(field(ops, TXN_SUCCESS).data, 0);
+    return pb_first(pb_first(ops, TXN_SUCCESS).data, 0);
 }
 
 struct bytes op_take(struct bytes *ops, size_t count)
@@ -89,17 +78,17 @@ struct op op_first(struct bytes ops)
 {
     struct pb_field request = first_request(ops);
     if (request.number == TXN) request = first_request(ops = request.data);
-    const struct pb_field head = field(ops, 0);
-    struct op op = {.key = field(request.data, KEY).data, .deletes = request.number == DELETE};
+    const struct pb_field head = pb_first(ops, 0);
+    struct op op = {.key = pb_first(request.data, KEY).data, .deletes = request.number == DELETE};
     if (head.number != TXN_COMPARE) return op;
-    op.revision = (int64_t)field(head.data, COMPARE_MOD_REVISION).value;
+    op.revision = (int64_t)pb_first(head.data, COMPARE_MOD_REVISION).value;
     return op;
 }
 
 /* Returns whether `ops` is one request, without a guard beside it. */
 static bool is_single(struct bytes ops)
 {
-    return pb_len_size(TXN_SUCCESS, field(ops, 0).data.len) == ops.len;
+    return pb_len_size(TXN_SUCCESS, pb_first(ops, 0).data.len) == ops.len;
 }
 
 struct client_request op_request(struct bytes ops, uint64_t timeout_ns)
@@ -119,12 +108,12 @@ static void count_one(struct bytes ops, struct pb_field response, int64_t revisi
 {
     if (response.number == TXN) {
         const struct op op = op_first(ops);
-        const bool applied = field(response.data, SUCCEEDED).value != 0;
+        const bool applied = pb_first(response.data, SUCCEEDED).value != 0;
         counts->unmet += !applied;
         if (!applied) on_unmet(arg, &op);
-        response = field(field(response.data, RESPONSES).data, 0);
+        response = pb_first(pb_first(response.data, RESPONSES).data, 0);
     }
-    const uint64_t deleted = response.number == DELETE ? field(response.data, DELETED).value : 0;
+    const uint64_t deleted = response.number == DELETE ? pb_first(response.data, DELETED).value : 0;
     const int64_t before = response.number == PUT || deleted > 0 ? revision - 1 : revision;
     counts->deleted += deleted;
     if (counts->before == 0 || before < counts->before) counts->before = before;
@@ -133,7 +122,8 @@ static void count_one(struct bytes ops, struct pb_field response, int64_t revisi
 bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_unmet,
               void *arg)
 {
-    const int64_t revision = (int64_t)field(field(response, HEADER).data, HEADER_REVISION).value;
+    const int64_t revision =
+        (int64_t)pb_first(pb_first(response, HEADER).data, HEADER_REVISION).value;
     struct pb_reader r = pb_reader_of(response);
     struct pb_field f = {.number = first_request(ops).number, .data = response};
     if (revision > counts->revision) counts->revision = revision;
@@ -143,7 +133,7 @@ bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts,
     }
     while (pb_next(&r, &f) > 0) {
         if (f.number == RESPONSES)
-            count_one(op_take(&ops, 1), field(f.data, 0), revision, counts, on_unmet, arg);
+            count_one(op_take(&ops, 1), pb_first(f.data, 0), revision, counts, on_unmet, arg);
     }
-    return field(response, SUCCEEDED).value != 0;
+    return pb_first(response, SUCCEEDED).value != 0;
 }

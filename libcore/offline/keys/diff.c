@@ -2,6 +2,7 @@
 #include "offline/keys/diff.h"
 
 #include "base/err.h"
+#include "pb/pack.h"
 
 /* --- comparing -------------------------------------------------------------------------------- */
 
@@ -47,16 +48,11 @@ int offline_diff(const struct offline_key_stream sides[2], bool value_only, offl
 
 /* --- printing --------------------------------------------------------------------------------- */
 
-static ProtobufCBinaryData data_of(struct bytes s)
-{
-    return (ProtobufCBinaryData){.len = s.len, .data = (uint8_t *)(uintptr_t)s.data};
-}
-
 void offline_put_pair(struct cli_out *o, const struct pb_kv *kv, bool with_value)
 {
     Mvccpb__KeyValue m = MVCCPB__KEY_VALUE__INIT;
-    m.key = data_of(kv->key);
-    m.value = data_of(kv->value);
+    m.key = pb_binary(kv->key);
+    m.value = pb_binary(kv->value);
     m.create_revision = kv->create_revision;
     m.mod_revision = kv->mod_revision;
     m.version = kv->version;

@@ -59,18 +59,13 @@ bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index f
 
 static bool has_field(struct bytes message, uint32_t number)
 {
-    struct pb_field f;
-    for (struct pb_reader r = pb_reader_of(message); pb_next(&r, &f) > 0;) {
-        if (f.number == number) return true;
-    }
-    return false;
+    return pb_first(message, number).number != 0;
 }
 
 static bool op_is_conditional(struct bytes message)
 {
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field op;
-    if (pb_next(&r, &op) <= 0 || op.wire != PB_WIRE_LEN) return false;
+    const struct pb_field op = pb_first(message, 0);
+    if (op.wire != PB_WIRE_LEN) return false;
     if (op.number == OP_RANGE) return has_field(op.data, RANGE_REVISION);
     if (op.number != OP_PUT) return op.number == OP_TXN;
     return has_field(op.data, PUT_IGNORE_VALUE) || has_field(op.data, PUT_IGNORE_LEASE);

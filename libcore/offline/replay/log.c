@@ -5,15 +5,17 @@
 
 #include "backup/times.h"
 #include "base/err.h"
+#include "membershippb.pb-c.h"
 #include "offline/archive/verify.h"
 #include "offline/wal_check_int.h"
 #include "os/filelock.h"
 #include "pb/raftpb.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 #include "wal/wal_fs.h"
 
 enum { CHANGES_BYTES_MAX = 1 << 20, STARTED_BYTES_MAX = 1 << 20 };
-enum { MEMBER_ATTRIBUTES = 1301, ATTRIBUTES_MEMBER_ID = 1 }; /* fields of the request */
+enum { MEMBER_ATTRIBUTES = 1301 }; /* a field of InternalRaftRequest */
 
 struct change {
     raft_index index;
@@ -47,16 +49,11 @@ bool offline__replay_log_has_started(const struct offline__replay_log *rl, uint6
 
 static int note_start(struct offline__replay_log *rl, const struct pb_entry *e)
 {
-    struct pb_field f;
-    struct pb_field id;
-    for (struct pb_reader r = pb_reader_of(e->data); pb_next(&r, &f) > 0;) {
-        if (f.number != MEMBER_ATTRIBUTES || f.wire != PB_WIRE_LEN) continue;
-        struct pb_reader request = pb_reader_of(f.data);
-        if (pb_next(&request, &id) > 0 && id.number == ATTRIBUTES_MEMBER_ID &&
-            id.wire == PB_WIRE_VARINT && !offline__replay_log_has_started(rl, id.value))
-            return buf_put(&rl->started, &id.value, sizeof id.value);
-    }
-    return 0;
+    Membershippb__ClusterMemberAttrSetRequest q =
+        MEMBERSHIPPB__CLUSTER_MEMBER_ATTR_SET_REQUEST__INIT;
+    (void)pb_unpack_flat(pb_last(e->data, MEMBER_ATTRIBUTES), &q.base);
+    if (q.member_id == 0 || offline__replay_log_has_started(rl, q.member_id)) return 0;
+    return buf_put(&rl->started, &q.member_id, sizeof q.member_id);
 }
 
 /* --- the scan: each function returns 0, an error, or 1 at a gap ------------------------------- */

@@ -124,8 +124,8 @@ static void reply_elected(struct rpc_sequence *seq)
 {
     V3electionpb__LeaderKey leader = V3ELECTIONPB__LEADER_KEY__INIT;
     V3electionpb__CampaignResponse response = V3ELECTIONPB__CAMPAIGN_RESPONSE__INIT;
-    leader.name = rpc__binary(seq->name);
-    leader.key = rpc__binary(seq->claim.key);
+    leader.name = pb_binary(seq->name);
+    leader.key = pb_binary(seq->claim.key);
     leader.rev = seq->claim.revision;
     leader.lease = seq->claim.lease;
     response.header = &seq->header;
@@ -142,7 +142,7 @@ static void reply_owner(struct rpc_sequence *seq)
     }
     V3lockpb__LockResponse response = V3LOCKPB__LOCK_RESPONSE__INIT;
     response.header = &seq->header;
-    response.key = rpc__binary(seq->claim.key);
+    response.key = pb_binary(seq->claim.key);
     rpc__sequence_reply(seq, &response.base);
 }
 

@@ -137,9 +137,4 @@ void rpc__contend(struct rpc_sequence *seq);
 
 #define RPC_NO_BYTES ((ProtobufCBinaryData){0, NULL})
 
-static inline ProtobufCBinaryData rpc__binary(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
-
 #endif

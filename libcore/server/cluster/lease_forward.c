@@ -12,6 +12,8 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "leasepb.pb-c.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 #include "server/role.h"
 #include "server/server_int.h"
@@ -38,20 +40,6 @@ enum {
 /* The question's `auth_stamp`, likewise, and the status with which the leader refuses it. */
 #define AUTH_FIELD "X-Auth-Stamp"
 enum { STATUS_OUTDATED = 409 };
-
-/* Reads the last occurrence of a field; an absent one is zero and empty. Errors: E_PROTO. */
-static int field_of(struct bytes message, uint32_t number, struct pb_field *out)
-{
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    int rc;
-    *out = (struct pb_field){.number = number};
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.number == number && f.wire == PB_WIRE_VARINT) out->value = f.value;
-        if (f.number == number && f.wire == PB_WIRE_LEN) out->data = f.data;
-    }
-    return rc;
-}
 
 /* --- the follower ----------------------------------------------------------------------------- */
 
@@ -145,22 +133,22 @@ static bool is_from_leader(const struct peer_response *resp)
 static void on_renewed(void *arg, const struct peer_response *resp)
 {
     struct request *r = arg;
-    struct pb_field ttl = {.value = 0};
+    Etcdserverpb__LeaseKeepAliveResponse m = ETCDSERVERPB__LEASE_KEEP_ALIVE_RESPONSE__INIT;
     r->reached = is_from_leader(resp);
     r->outdated = r->reached && resp->status == STATUS_OUTDATED;
-    r->answered = resp->rc == 0 &&
-                  (resp->status == 404 ||
-                   (resp->status == 200 && field_of(resp->body, RESPONSE_TTL, &ttl) == 0));
-    r->ttl_s = (int64_t)ttl.value;
+    r->answered =
+        resp->rc == 0 &&
+        (resp->status == 404 || (resp->status == 200 && pb_unpack_flat(resp->body, &m.base) == 0));
+    r->ttl_s = m.ttl;
     request_ended(r->forward);
 }
 
 static int read_time_to_live(struct forward *to, struct bytes body)
 {
-    struct pb_field message;
+    Leasepb__LeaseInternalResponse outer = LEASEPB__LEASE_INTERNAL_RESPONSE__INIT;
     struct pb_field f;
-    int rc = field_of(body, INTERNAL_MESSAGE, &message);
-    struct pb_reader r = pb_reader_of(message.data);
+    int rc = pb_unpack_flat(body, &outer.base);
+    struct pb_reader r = pb_reader_of(pb_last(body, INTERNAL_MESSAGE));
     while (rc == 0 && (rc = pb_next(&r, &f)) > 0) {
         bool number = f.wire == PB_WIRE_VARINT;
         if (number && f.number == RESPONSE_TTL) to->requests[0].ttl_s = (int64_t)f.value;
@@ -322,9 +310,9 @@ static bool is_outdated(struct server *s, uint64_t stamp)
 static void serve(struct server *s, struct peer_exchange *x, const struct http1_request *req,
                   enum node_lease_ask ask, struct bytes request)
 {
-    struct pb_field id;
-    struct pb_field keys;
-    if (field_of(request, REQUEST_ID, &id) < 0 || field_of(request, REQUEST_KEYS, &keys) < 0) {
+    /* A LeaseKeepAliveRequest has the same ID, and nothing else. */
+    Etcdserverpb__LeaseTimeToLiveRequest m = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    if (pb_unpack_flat(request, &m.base) < 0) {
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
         return;
     }
@@ -337,7 +325,7 @@ static void serve(struct server *s, struct peer_exchange *x, const struct http1_
         (struct rpc_wait){.task = {.run = on_served}, .ask = RPC_ASK_LEASE, .lease = &r->question};
     r->s = s;
     r->x = x;
-    r->renewal.id = (lease_id)id.value;
+    r->renewal.id = m.id;
     r->question = (struct node_lease_question){.arg = &r->wait,
                                                .ask = ask,
                                                .from_peer = true,
@@ -346,7 +334,7 @@ static void serve(struct server *s, struct peer_exchange *x, const struct http1_
                                                .renewals = &r->renewal,
                                                .count = 1,
                                                .id = r->renewal.id,
-                                               .keys = keys.value != 0};
+                                               .keys = m.keys};
     buf_init(&r->question.list, s->alloc, PEER_RESPONSE_BODY_BYTES_MAX - MESSAGE_BYTES_MAX);
     s->face.member.submit(s, &r->wait);
 }
@@ -363,11 +351,11 @@ void server__serve_time_to_live(struct server *s, struct peer_exchange *x,
                                 const struct http1_request *req)
 {
     ASSERT(server__has_role(ROLE_PEER));
-    struct pb_field message;
+    Leasepb__LeaseInternalRequest outer = LEASEPB__LEASE_INTERNAL_REQUEST__INIT;
     FAILPOINT("beforeLookupWhenForwardLeaseTimeToLive");
-    if (field_of(req->body, INTERNAL_MESSAGE, &message) < 0) {
+    if (pb_unpack_flat(req->body, &outer.base) < 0) {
         peer_exchange_fail(x, 400, "error unmarshalling request", NULL);
         return;
     }
-    serve(s, x, req, NODE_LEASE_LEFT, message.data);
+    serve(s, x, req, NODE_LEASE_LEFT, pb_last(req->body, INTERNAL_MESSAGE));
 }
