@@ -251,14 +251,21 @@ INSTALL_LINKS := etcd-server:bin/etcd etcd-server.8:share/man/man8/etcd.8 \
         $(call part,1,$(l)):bin/$(call part,2,$(l)) $(call part,1,$(l)).1:share/man/man1/$(call part,2,$(l)).1)) \
     $(if $(filter etcd-wal,$(PROGRAMS)),etcd-wal:bin/etcd-dump-logs etcd-wal.1:share/man/man1/etcd-dump-logs.1)
 
+# Our unit would override that of another etcd, and start its member on an empty data directory.
+OWN_UNIT_MARK := man:etcd-server(8)
+UNIT_TARGET = $(DESTDIR)$(PREFIX)/$(UNIT_FOLDER)/etcd.service
+UNITS_FOUND = $(wildcard $(UNIT_TARGET) $(foreach p,/ /usr/,$(DESTDIR)$(p)$(UNIT_FOLDER)/etcd.service))
+OTHER_UNIT = $(foreach u,$(firstword $(UNITS_FOUND)),$(shell grep -LF '$(OWN_UNIT_MARK)' $(u)))
+OWN_FILES = $(filter-out $(if $(OTHER_UNIT),%/etcd.service:644),$(INSTALL_FILES))
+
 .PHONY: install uninstall
 install: all docs
-	@$(foreach f,$(INSTALL_FILES),install -D -m $(call part,3,$(f)) $(if $(STRIP),$(if $(filter %:755,$(f)),-s)) \
+	@$(foreach f,$(OWN_FILES),install -D -m $(call part,3,$(f)) $(if $(STRIP),$(if $(filter %:755,$(f)),-s)) \
 	    $(call part,1,$(f)) $(DESTDIR)$(PREFIX)/$(call part,2,$(f)) &&) true
 	@$(foreach l,$(INSTALL_LINKS),ln -sf $(call part,1,$(l)) $(DESTDIR)$(PREFIX)/$(call part,2,$(l)) &&) true
-	@echo "installed under $(DESTDIR)$(PREFIX)"
+	@echo "installed under $(DESTDIR)$(PREFIX)$(if $(OTHER_UNIT), without etcd.service; $(OTHER_UNIT) stays in force)"
 uninstall:
-	@rm -f $(foreach f,$(INSTALL_FILES) $(INSTALL_LINKS),$(DESTDIR)$(PREFIX)/$(call part,2,$(f)))
+	@rm -f $(foreach f,$(OWN_FILES) $(INSTALL_LINKS),$(DESTDIR)$(PREFIX)/$(call part,2,$(f)))
 
 # ---- packages -----------------------------------------------------------------------------------
 # `make run` installs these; `make deps` also installs the TEST_PACKAGES of test/rules.mk.
