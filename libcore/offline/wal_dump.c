@@ -523,8 +523,7 @@ static int dump_entries(struct offline__dump *d, struct errmsg *em)
                                                                    : d->o->start_index;
         if (!d->o->json)
             cli_printf(d->out, "Start dumping log entries from index %" PRIu64 ".\n", first);
-        bool with_it = !d->o->as_upstream && first > 0;
-        s.start.index = first - with_it;
+        s.start.index = first > 0 ? first - 1 : 0;
     } else {
         rc = find_start(d, &s.start, em);
     }

@@ -25,8 +25,7 @@ struct offline_wal_dump {
     bool from_index; /* start at `start_index` instead of a snapshot; entries below are left out */
     uint64_t start_index; /* inclusive */
     bool from_first;      /* start at the first segment, if `start_index` is before it */
-    /* As 3.6 does it: the entry at `start_index` is left out but when raw, and a raw dump that a broken record ends is no
-     * error. */
+    /* A raw dump that ends at a broken record is not an error. */
     bool as_upstream;
     uint64_t end_index;      /* exclusive; UINT64_MAX: none */
     const char *entry_types; /* NULL: OFFLINE_ENTRY_TYPES_DEFAULT */
