@@ -24,8 +24,7 @@ const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
      "the member's name (default: from --config-file or --env-file, or else from its store)", NULL},
     {"undo", CLI_STRING, 0, AT(undo), NULL,
      "bring back data that was set aside; give the name or number that was printed for it", NULL},
-    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL,
-     "only set the member's data aside, as `etcd-utl set-aside` does", NULL}};
+    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL, NULL, NULL}};
 
 /* What etcd.service sets unless its environment file does. */
 static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";
@@ -143,8 +142,7 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     if (status != CLI_OK) return status;
     if (call->args.count + undoes + v->set_aside != 1)
         return cli_fail(em, CLI_BAD_ARGS,
-                        "snapshot install needs either a restored member's directory, --undo or "
-                        "--set-aside");
+                        "snapshot install needs either a restored member's directory or --undo");
     return run(arg, call, v, undo_number, em);
 }
 

@@ -68,7 +68,7 @@ const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS] = {
      NULL},
     {"skip", CLI_INT, 0, PUT(bulk.skip), NULL,
      "bulk: skip this many lines or pairs, to continue an interrupted run", NULL},
-    {"stdin0", CLI_BOOL, 0, PUT(bulk.stdin0), NULL, "bulk: the same as --null", NULL}};
+    {"stdin0", CLI_BOOL, 0, PUT(bulk.stdin0), NULL, NULL, NULL}};
 
 const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
     {"from-key", CLI_BOOL, 0, DEL(from_key), NULL, "select all keys from the given key onwards",
@@ -95,7 +95,7 @@ const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
     {"null", CLI_BOOL, '0', DEL(bulk.stdin0), NULL, "bulk: read NUL-terminated keys", NULL},
     {"skip", CLI_INT, 0, DEL(bulk.skip), NULL,
      "bulk: skip this many lines or keys, to continue an interrupted run", NULL},
-    {"stdin0", CLI_BOOL, 0, DEL(bulk.stdin0), NULL, "bulk: the same as --null", NULL}};
+    {"stdin0", CLI_BOOL, 0, DEL(bulk.stdin0), NULL, NULL, NULL}};
 
 /* --- ranges ------------------------------------------------------------------------------------------ */
 

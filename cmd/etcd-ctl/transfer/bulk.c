@@ -265,7 +265,7 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
     if (v->stdin0 + (v->jsonl || v->base64) + (v->lines || v->escape) > 1)
         return cli_fail(em, CLI_BAD_ARGS,
                         "standard input has one format: choose `--jsonl` (and `--base64`), "
-                        "`--stdin0`, `--escape` or `--lines`");
+                        "`--null`, `--escape` or `--lines`");
     if (args->count > 0)
         return cli_fail(em, CLI_BAD_ARGS, "%s takes no arguments when keys come from stdin", name);
     if (other)

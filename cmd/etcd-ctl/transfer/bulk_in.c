@@ -104,7 +104,7 @@ static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out
 static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em)
 {
     if (memchr(line.data, '\0', line.len) != NULL)
-        return CLI_INVALID(em, "the key contains NUL; for NUL-terminated keys use --stdin0");
+        return CLI_INVALID(em, "the key contains NUL; for NUL-terminated keys use --null");
     if (text_trim(line).len != line.len)
         bulk_warn_once(in, "white space around a key is part of it");
     *out = (struct cli_pair){.key = line};

@@ -38,8 +38,10 @@ static const char *check_map(const struct import_values *v)
 {
     if (has_names(v) && v->prefix_map.count > 0)
         return "`--dir` and `--env` take `--prefix`, not `--prefix-map`";
-    if ((v->refuse_unmapped || v->keep_unmapped) && v->prefix_map.count == 0)
-        return "`--refuse-unmapped` and `--keep-unmapped` need `--prefix-map`";
+    if (v->keep_unmapped && v->prefix_map.count == 0)
+        return "`--keep-unmapped` needs `--prefix-map`";
+    if (v->refuse_unmapped && v->prefix_map.count == 0)
+        return "`--refuse-unmapped` needs `--prefix-map`";
     if (v->refuse_unmapped && v->keep_unmapped)
         return "`--refuse-unmapped` cannot be combined with `--keep-unmapped`";
     return NULL;
@@ -179,15 +181,14 @@ static const struct cli_flag ROWS[] = {
      "OLD=NEW: replace the prefix OLD of each key with NEW; the first matching rule is used; write "
      "\\= for a literal =",
      NULL},
-    {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL,
-     "fail at a key that no --prefix-map matches (the default)", NULL},
+    {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL, NULL, NULL},
     {"rev", CLI_INT, 0, AT(plan.revision), NULL,
      "with --sync --if-unchanged: the revision of the export; newer keys are not deleted", NULL},
     {"skip", CLI_INT, 0, AT(bulk.skip), NULL,
      "skip this many lines or pairs, to continue an interrupted import of a file", NULL},
     {"skip-invalid", CLI_BOOL, 0, AT(plan.filter.skips_invalid), NULL,
      "with --dir --sync: keep the keys that are not valid file names", NULL},
-    {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL, "the same as --null", NULL},
+    {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL, NULL, NULL},
     {"sync", CLI_BOOL, 0, AT(sync), NULL,
      "also delete the keys below --prefix that the input lacks, and do not rewrite equal keys",
      NULL}};

@@ -39,7 +39,7 @@ static void refuse(struct rpc_call *c)
     (void)snprintf(text, sizeof text,
                    "etcdserver: deleting %" PRIu64 " keys at once needs %" PRIu64
                    " MiB, more than the member's cgroup has left; %s in pieces: "
-                   "etcd-ctl get PREFIX --prefix --keys-only -0 | etcd-ctl del --stdin0",
+                   "etcd-ctl get PREFIX --prefix --keys-only -0 | etcd-ctl del -0",
                    cost.keys, (cost.bytes + MIB - 1) / MIB, advice);
     rpc__fail_text(c, GRPC_RESOURCE_EXHAUSTED, text);
 }

@@ -135,7 +135,7 @@ def keys_come_one_per_line(folder):
     fails(ctl(m, "get", "--lines", "--must-exist", data=keys), 6, "line 4: key not found")
     fails(ctl(m, "del", "--stdin0", data=b"a\nd\n"), 3, "--lines")
     fails(ctl(m, "del", "--lines", data=b"a\rd\r"), 3, "end with CR alone")
-    fails(ctl(m, "del", "--lines", data=b"keep\0more\0"), 3, "--stdin0")
+    fails(ctl(m, "del", "--lines", data=b"keep\0more\0"), 3, "--null")
     expect_in(b"line 1: white space", ctl(m, "del", "--lines", data=b"keep \n").stderr)
     expect(succeeds(ctl(m, "del", "--lines", data=keys)), b"3\n")
     expect(stored(m), {b"keep": b"4"})
