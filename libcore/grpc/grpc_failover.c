@@ -23,12 +23,9 @@ enum grpc_failover grpc_failover_of(const struct grpc_head *head)
 
 enum grpc_library grpc_library_of(const struct grpc_head *head, enum grpc_failover kind)
 {
-    const struct bytes tool = bytes_str("etcd-ctl/");
-    const struct bytes agent = head->user_agent;
     if (kind == GRPC_FAILOVER_GO) return GRPC_LIBRARY_GO;
-    if (bytes_eq(agent, bytes_str("etcd-c-grpc-proxy"))) return GRPC_LIBRARY_PROXY;
+    if (bytes_eq(head->user_agent, bytes_str("etcd-c-grpc-proxy"))) return GRPC_LIBRARY_PROXY;
     if (kind == GRPC_FAILOVER_OWN) return GRPC_LIBRARY_MOVES;
     if (grpc_head_get(head, GRPC_FAILOVER_FIELD).len > 0) return GRPC_LIBRARY_OWN;
-    const bool is_tool = agent.len > tool.len && bytes_eq(bytes_of(agent.data, tool.len), tool);
-    return is_tool ? GRPC_LIBRARY_OLD_CTL : GRPC_LIBRARY_OTHER;
+    return GRPC_LIBRARY_OTHER;
 }

@@ -5,7 +5,7 @@
 #include "grpc/grpc.h"
 
 /* Our client and our proxy send this metadata, as "true", when they have another endpoint.
- * Otherwise the client sends "false", but up to version 0.4.0 nothing. */
+ * Otherwise the client sends "false". */
 #define GRPC_FAILOVER_FIELD "etcd-c-failover"
 
 /* Go's etcd client repeats a write after Unavailable with this text (isSafeRetryMutableRPC), so no
@@ -26,9 +26,8 @@ enum grpc_library {
     GRPC_LIBRARY_OTHER,
     GRPC_LIBRARY_GO,
     GRPC_LIBRARY_PROXY,
-    GRPC_LIBRARY_OWN,     /* our client with one endpoint */
-    GRPC_LIBRARY_OLD_CTL, /* likewise etcd-ctl up to version 0.4.0 */
-    GRPC_LIBRARY_MOVES    /* either with several: an error is enough to move it */
+    GRPC_LIBRARY_OWN,  /* our client with one endpoint */
+    GRPC_LIBRARY_MOVES /* either with several: an error is enough to move it */
 };
 
 /* Returns the library of a client of that kind, by its borrowed headers. Any thread. */

@@ -150,14 +150,13 @@ static bool does_as_well_as_any(const struct health *h)
 }
 
 /* Returns true if the voter's disk cannot be the cause, by a report that came while the entries
- * waited. A report of an earlier term does not count, since it may lack the last yield. Version
- * 0.2.0 reports neither a term nor a yield. */
+ * waited. A report of an earlier term does not count, since it may lack the last yield. */
 static bool is_blameless(const struct health *h, const struct health__reporter *r)
 {
     const struct health__slowness *t = &h->yielding.slowness;
     ASSERT(t->count > 0);
     if (!r->voter || r->heard.from == 0 || r->heard_ns <= t->ends[t->first].at_ns) return false;
-    if (r->heard.term != 0 && r->heard.term != t->term) return false;
+    if (r->heard.term != t->term) return false;
     return r->heard.reasons == 0 && r->heard.wal_ns < health__election_ns(h) / 2;
 }
 

@@ -41,7 +41,7 @@ struct health_report {
     /* Not 0: the receiver is asked to send its store once, at `repair_index` or later. */
     uint64_t repair_serial;
     raft_index repair_index;
-    raft_term term; /* 0 from version 0.2.0 */
+    raft_term term;
     struct health_yield yield;
     enum health_led led;
     int64_t compacted; /* the compacted revision of its store */

@@ -522,7 +522,7 @@ static void check_sync_latency(struct exam *x)
         }
         if (syncs < SYNCS_MIN) continue;
         double p99_s = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_recent_p99_seconds", "");
-        const bool recent = p99_s > 0; /* upstream and earlier releases have only the histogram */
+        const bool recent = p99_s > 0; /* upstream has only the histogram */
         if (!recent) {
             p99_s = metrics_at_rank(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_bucket",
                                     0.99 * syncs);

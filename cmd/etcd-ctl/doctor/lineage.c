@@ -15,19 +15,15 @@ static const Etcdserverpb__StatusResponse *status_of(const struct probe *p)
     return p->status != NULL ? p->status : p->split_off;
 }
 
-/* A member of an earlier release does not count its keys. */
 static struct errmsg holding_of(const struct probe *p)
 {
     const Etcdserverpb__StatusResponse *status = status_of(p);
     const struct health_holding h = {.revision = status->header->revision,
                                      .keys = status->keycount};
-    struct errmsg text = health_holding_text(h);
-    if (h.keys == 0 && h.revision > 1 && status->historycase == HEALTH_NO_CAUSE)
-        errmsg_set(&text, "revision %" PRId64, h.revision);
-    return text;
+    return health_holding_text(h);
 }
 
-/* Returns the cause of the member's verdict. Earlier releases name none, or not for other data. */
+/* Returns the cause of the member's verdict. */
 static uint32_t cause_of(const struct probe *p)
 {
     if (probe_has_reason(p, HEALTH_DIVERGED) && p->status->datadiffers) return HEALTH_OTHER_DATA;

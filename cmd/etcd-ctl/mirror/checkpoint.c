@@ -142,11 +142,7 @@ static int decode(struct mirror *m, struct bytes text)
     }
     buf_deinit(&own);
     if (cause == NULL) return rc;
-    /* Version 0.2.0 did so with --rev. */
-    const bool stripped = parsed && m->v->revision > 1 && m->dest_prefix.len > 0;
-    return CLI_INVALID(m->em, "%s %s; name another file%s", cli_text(m->v->checkpoint_file), cause,
-                       stripped ? ", or add --no-dest-prefix if that mirror removed the prefix"
-                                : "");
+    return CLI_INVALID(m->em, "%s %s; name another file", cli_text(m->v->checkpoint_file), cause);
 }
 
 int mirror_load(struct mirror *m)

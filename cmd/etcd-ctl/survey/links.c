@@ -41,8 +41,8 @@ static bool waits_to_serve(const struct survey *s, const struct probe *p)
     return false;
 }
 
-/* Upstream and our releases up to 0.4.0 report only whether a peer is active, which it also is
- * while only the peer's own dials succeed. */
+/* Upstream reports only whether a peer is active, which it also is while only the peer's own dials
+ * succeed. */
 static enum link link_of(const struct probe *from, const struct probe *to)
 {
     const struct metrics *m = &from->metrics;

@@ -30,7 +30,7 @@ bool metrics_next(const struct metrics *m, const char *name, size_t *at,
 /* Returns the sum of the samples of `name` whose labels contain `part`; 0 if there are none. */
 double metrics_sum(const struct metrics *m, const char *name, const char *part);
 
-/* What a member reports of itself; "" for upstream and our releases up to 0.3.0. */
+/* What a member reports of itself; "" for upstream. */
 struct metrics_build {
     char release[32], commit[48];
 };

@@ -128,17 +128,9 @@ static void turn_away(const struct rpc_thread *t, struct grpc_call *call)
     grpc_call_turn_away(call, bytes_str(reason));
 }
 
-/* An old etcd-ctl makes no other connection until the last stream of this one has ended. */
-static bool keeps_connection(enum grpc_library library, const struct grpc_conn *conn)
-{
-    return library == GRPC_LIBRARY_MOVES ||
-           (library == GRPC_LIBRARY_OLD_CTL && grpc_conn_call_count(conn) > 1);
-}
-
 void rpc__away_dismiss(struct grpc_call *call, enum grpc_library library)
 {
-    struct grpc_conn *conn = grpc_call_conn(call);
-    if (!keeps_connection(library, conn)) grpc_conn_see_off(conn);
+    if (library != GRPC_LIBRARY_MOVES) grpc_conn_see_off(grpc_call_conn(call));
     grpc_call_finish_err(call, E_STEPPED_ASIDE);
 }
 
@@ -146,7 +138,7 @@ void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
                       const struct rpc_method *m, enum grpc_library library)
 {
     struct grpc_conn *conn = grpc_call_conn(call);
-    if (keeps_connection(library, conn)) {
+    if (library == GRPC_LIBRARY_MOVES) {
         grpc_call_finish_err(call, E_STEPPED_ASIDE);
     } else if (library == GRPC_LIBRARY_GO && m->kind == GRPC_UNARY) {
         grpc_conn_see_off(conn);

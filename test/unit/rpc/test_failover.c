@@ -12,7 +12,7 @@
 #define WATCH      "/etcdserverpb.Watch/Watch"
 #define KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
 
-enum { GO = 1, WANTS_LEADER = 2, TOKEN = 4, PLAIN_GRPC_GO = 8, OLD_CTL = 16, RECONNECTS = 32 };
+enum { GO = 1, WANTS_LEADER = 2, TOKEN = 4, PLAIN_GRPC_GO = 8, RECONNECTS = 16 };
 enum { QUEUED = 64 }; /* the call leaves at the next settle() */
 enum { HOLD_MS = 70, E_MS = 1000 };
 
@@ -113,11 +113,10 @@ static struct call *start(const char *path, unsigned traits, const char *request
     static struct call calls[8];
     static size_t turn;
     struct call *c = &calls[turn++ % 8];
-    const char *not_go = traits & OLD_CTL ? "etcd-ctl/3.7.1" : "grpc-java/1.8";
     const struct grpc_field fields[] = {
         {bytes_str(traits & RECONNECTS ? GRPC_FAILOVER_FIELD : "other"), bytes_str("false")},
         {bytes_str("user-agent"),
-         bytes_str(traits & (GO | PLAIN_GRPC_GO) ? "app grpc-go/1.8" : not_go)},
+         bytes_str(traits & (GO | PLAIN_GRPC_GO) ? "app grpc-go/1.8" : "grpc-java/1.8")},
         {bytes_str(traits & PLAIN_GRPC_GO ? "other" : "client-api-version"), bytes_str("3.7")},
         {bytes_str("hasleader"), bytes_str(traits & WANTS_LEADER ? "true" : "false")},
         {bytes_str(traits & TOKEN ? "token" : "other"), bytes_str("t")}};
@@ -476,15 +475,6 @@ static void go_leaves_with_its_retry_text_until_it_has_shown_to_have_no_choice(v
     }
 }
 
-static void an_old_ctl_keeps_a_connection_with_an_open_stream(void **state)
-{
-    (void)start(KEEP_ALIVE, OLD_CTL, NULL);
-    step_aside(true);
-    assert_string_equal(start(DELETE, OLD_CTL, KEY)->text, err_text(E_STEPPED_ASIDE));
-    assert_false(grpc_client_conn_draining(w.wire.client));
-    assert_true(start(DELETE, OLD_CTL | RECONNECTS, KEY)->unprocessed);
-}
-
 static void equal_calls_at_another_pace_are_not_tries_of_one(void **state)
 {
     step_aside(true);
@@ -527,7 +517,7 @@ static void expect_dismissal(unsigned traits, int least_ms, int most_ms)
 
 static void a_member_that_has_stepped_aside_holds_no_renewal(void **state)
 {
-    static const unsigned CLIENTS[] = {0, GO, GO | TOKEN, OLD_CTL | RECONNECTS};
+    static const unsigned CLIENTS[] = {0, GO, GO | TOKEN, RECONNECTS};
     step_aside(true);
     for (size_t i = 0; i < sizeof CLIENTS / sizeof *CLIENTS; i++) {
         expect_dismissal(CLIENTS[i], E_MS * 3 / 4, E_MS);
@@ -788,7 +778,6 @@ int main(void)
         CASE(nobody_is_turned_away_without_a_leader_elsewhere),
         CASE(a_write_from_before_the_member_stepped_aside_is_not_turned_away),
         CASE(go_leaves_with_its_retry_text_until_it_has_shown_to_have_no_choice),
-        CASE(an_old_ctl_keeps_a_connection_with_an_open_stream),
         CASE(equal_calls_at_another_pace_are_not_tries_of_one),
         CASE(equal_calls_at_one_time_are_not_tries_of_one),
     };

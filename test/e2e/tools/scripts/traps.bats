@@ -56,14 +56,14 @@ load helper
     assert_equal "$(pairs name) $(field from/name V)" "name=unrelated 2"
 }
 
-@test "make-mirror: a checkpoint of a mirror that removed the prefix says how to continue" {
+@test "make-mirror: a checkpoint of a mirror that removed the prefix continues only without it" {
     fill source/first=1
     mirror=(etcd-ctl make-mirror "$ENDPOINT" --prefix source/ --rev "$(revision)" --once
         --checkpoint-file saved)
-    "${mirror[@]}" --no-dest-prefix # the default of version 0.2.0
+    "${mirror[@]}" --no-dest-prefix
     fill source/second=2
     run -1 "${mirror[@]}"
-    assert_output --partial "add --no-dest-prefix"
+    assert_output --partial "other clusters or prefixes"
     "${mirror[@]}" --no-dest-prefix
     assert_equal "$(field first V) $(pairs second) $(field source/second V)" "1 second=2 1"
 }
