@@ -37,8 +37,9 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ## make lockstep-concurrent  many clients at once, replayed on ETCD_PEER: [DURATION=30s MEMBERS=3 VIA=grpc]
 
-# Our releases, from 0.1.0 to 0.7.0.
-RELEASE_COMMITS := 623b98f 47a04028 46d90b4c 57ca01e8 d34a94c2 962d8632 6efc7589
+# Our last release, 0.7.0. test/lib/released-data has the data of the earlier ones.
+RELEASE_COMMIT := 6efc7589
+LAST_RELEASE := $(CURDIR)/build/releases/$(RELEASE_COMMIT)
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert clang-format clang-tidy \
     python3 python3-venv protobuf-compiler jq $(if $(shell command -v go),,golang-go) xz-utils procps binutils curl ca-certificates man-db \
@@ -278,10 +279,9 @@ check-golden: $(GOLDEN_NEEDS)
 	$(if $(HAS_GOLDEN),,$(error the part golden cannot run: $(NO_GOLDEN)))
 	@$(RUN) --gate $(GOLDEN_JOBS)
 
-# ---- our earlier releases, built from the history -----------------------------------------------
-# A source archive or a shallow clone has none of them.
-BUILT_RELEASES = $(foreach c,$(RELEASE_COMMITS),\
-    $(shell git --git-dir=.git cat-file -e $(c) 2>/dev/null && echo $(CURDIR)/build/releases/$(c)))
+# ---- our last release, built from the history ---------------------------------------------------
+# A source archive or a shallow clone lacks it.
+BUILT_RELEASE = $(shell git --git-dir=.git cat-file -e $(RELEASE_COMMIT) 2>/dev/null && echo $(LAST_RELEASE))
 $(CURDIR)/build/releases/%:
 	@rm -rf $@.source && mkdir -p $@.source && git archive $* | tar -x -C $@.source
 	+@$(SUBMAKE) -C $@.source CC=gcc SANITIZE= FAILPOINTS= WERROR= all
@@ -392,14 +392,14 @@ $(LONG_RUNS): deps-long $(if $(UPSTREAM),$(if $(HAS_GOLDEN),,golden))
 check-release-now: SEED_KINDS = fixed
 search-now: SEED_KINDS = fresh
 check-long-now: SEED_KINDS = fixed fresh
-$(LONG_RUNS:%=%-now): export RELEASES ?= $(strip $(BUILT_RELEASES))
+$(LONG_RUNS:%=%-now): export RELEASES ?= $(BUILT_RELEASE)
 # make expands a whole recipe before it runs the first line, so --build-began precedes the build.
 $(LONG_RUNS:%=%-now):
 	$(if $(filter-out $(ALL_PARTS),$(PARTS)),\
 	    $(error no such part: $(filter-out $(ALL_PARTS),$(PARTS)). The parts are: $(ALL_PARTS)))
 	$(if $(CHOSEN),,$(error only `make search` runs $(PARTS)))
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror all test-programs \
-	    $(filter $(BUILT_RELEASES),$(RELEASES)) $(sort $(foreach p,$(CHOSEN),$(call needs,$(p)) $($(p)_LONG_NEEDS)))
+	    $(filter $(BUILT_RELEASE),$(RELEASES)) $(sort $(foreach p,$(CHOSEN),$(call needs,$(p)) $($(p)_LONG_NEEDS)))
 	@$(RUN) --long --record $(LEDGER) --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
 	    --build-began $(shell date +%s%N) \
 	    $(if $(MINUTES),--minutes '$(MINUTES)') --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) \

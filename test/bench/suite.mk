@@ -45,7 +45,6 @@ bench: all test-programs
 	@$(SUITE_ENV) test/bench/secure
 $(BENCHES:%=bench-%): bench-%: all test-programs
 	@$(SUITE_ENV) test/bench/$*
-LAST_RELEASE := $(CURDIR)/build/releases/$(lastword $(RELEASE_COMMITS))
 .PHONY: bench-guard
 bench-guard: all test-programs $(LAST_RELEASE)
 	@$(SUITE_ENV) ETCD_PEER=$(LAST_RELEASE)/etcd-server test/bench/guard

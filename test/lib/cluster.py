@@ -39,22 +39,15 @@ def upstream(variable="ETCD_PEER"):
 def last_release():
     """Returns the path of the server of our latest release, or skips the case."""
     if not os.environ.get("RELEASES"):
-        raise harness.Skip("RELEASES does not name the programs of earlier releases")
-    return os.path.join(os.environ["RELEASES"].split()[-1], "etcd-server")
+        raise harness.Skip("RELEASES does not name the programs of the last release")
+    return os.path.join(os.environ["RELEASES"], "etcd-server")
 
 
 def release(version):
-    """Returns the server of that release of ours, or skips the case."""
-    for programs in os.environ.get("RELEASES", "").split():
-        server = os.path.join(programs, "etcd-server")
-        if f" {version}" in subprocess.check_output([server, "--version"], text=True):
-            return server
-    raise harness.Skip(f"RELEASES does not name the programs of version {version}")
-
-
-def release_0_1():
-    """Returns the server of version 0.1.0, which neither reports, compares, donates nor rejoins."""
-    return release("0.1.0")
+    """The same for a case that needs the traits of that version, and ends with the next release."""
+    printed = subprocess.check_output([last_release(), "--version"], text=True)
+    harness.expect_in(f" {version}", printed, "the last release has changed; delete this case")
+    return last_release()
 
 
 def flavour(suffix):

@@ -20,9 +20,9 @@ from page_cache import drop_store
 from tls_cluster import SecureCluster
 
 SCALE = float(ENV("BENCH_SCALE", "1"))
-RELEASES = ENV("RELEASES", "").split()
+RELEASES = ENV("RELEASES", "")
 SIDES = {side: program for side, program in (
-    ("ours", OURS), ("peer", PEER), ("release", RELEASES and f"{RELEASES[-1]}/etcd-server"))
+    ("ours", OURS), ("peer", PEER), ("release", RELEASES and f"{RELEASES}/etcd-server"))
     if program}
 CACHE = Path(ENV("BENCH_CACHE") or f"{BUILD}/aged")
 PODS = max(int(10000 * SCALE), 100)

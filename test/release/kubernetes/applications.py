@@ -1,7 +1,7 @@
 """Follows doc/kubernetes.md: the same recipes with statefulset.yaml and with the Helm chart."""
 import re
 
-from builds import call
+from builds import call, variable
 from harness import ROOT, expect, expect_in, until
 from manual import Page
 from members import ISSUE, Members, one_node
@@ -13,7 +13,6 @@ TWO, NOW, FETCH = "Two volumes are lost", "Taking a backup now", "Fetching a bac
 RESTORE, RESIZE = "Restoring the StatefulSet", "Changing the number of members"
 UPGRADE, BY_VALUES, GROW = "Upgrading and uninstalling", "Restoring a backup", "Growing the volumes"
 PASSWORDS = "Passwords, and clients without certificates"
-LAST_RELEASE = "6efc7589"
 HELM_UPGRADE = "helm upgrade etcd doc/packaging/chart --reuse-values"
 SMALL = "--set resources.requests.cpu=10m,resources.requests.memory=100Mi"
 
@@ -46,9 +45,11 @@ def served_certificates(members):
                                "-key own.key </dev/null | openssl x509") for pod in members.pods}
 
 
-def apply_the_files_of_0_6_0(members):
+def apply_the_last_release(members):
+    """The registry has its image under the plain tag."""
     for name in ("statefulset.yaml", "cronjob.yaml"):
-        members.rig.write(A, name, call("git", "show", f"962d8632:doc/packaging/{name}"))
+        text = call("git", "show", f"{variable('RELEASE_COMMIT')}:doc/packaging/{name}")
+        members.rig.write(A, name, re.sub(rf"{OURS}:\S+", f"{OURS}:{PLAIN_TAG}", text))
     members.rig.paste(A, ISSUE, members.page.block(PLAIN))
     members.rig.paste(A, ISSUE, members.page.block(PLAIN, 1))
     members.run("cp ~/ca.crt .; cp ~/app.crt own.crt; cp ~/app.key own.key")
@@ -161,7 +162,8 @@ def back_up_and_restore_by_values(members: Members) -> None:
 
 def install_the_last_release(members):
     """Its chart asks for this release's tag until the version is raised."""
-    call("sh", "-c", f"git archive {LAST_RELEASE} doc/packaging | tar -xC {members.rig.folder}")
+    commit = variable("RELEASE_COMMIT")
+    call("sh", "-c", f"git archive {commit} doc/packaging | tar -xC {members.rig.folder}")
     members.rig.run(f"helm install etcd {members.rig.folder}/doc/packaging/chart --set "
                     f"image.repository={OURS},image.tag={PLAIN_TAG},backup.enabled=true", A)
     members.take_certificate("etcd-client", "client")
@@ -292,7 +294,7 @@ def change_the_size(members):
 
 
 def plain(folder):
-    follow(Members(one_node(folder), Page("kubernetes")), apply_the_files_of_0_6_0,
+    follow(Members(one_node(folder), Page("kubernetes")), apply_the_last_release,
            apply_this_release, guard_the_ports, lose_a_volume, lose_two_volumes, renew,
            back_up_and_restore)
 
@@ -309,6 +311,7 @@ def chart(folder):
 
 
 def add(tap):
-    tap.long_case("statefulset.yaml: it applies over 0.6.0's, and the recipes work", plain)
+    tap.long_case("statefulset.yaml: it applies over the last release's, and the recipes work",
+                  plain)
     tap.long_case("chart: every block of kubernetes.md works, and no command of Helm loses a write",
                   chart)

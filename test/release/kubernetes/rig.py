@@ -214,7 +214,7 @@ class Rig(Site):
             images.add(wanted[name], program(name))
             images.add(wanted[name].replace(":", "-idle:"), busybox, name)
         images.add_ours(BIN, variable("VERSION"), release_tag(), f"{release_tag()}.1")
-        images.add_ours(os.environ["RELEASES"].split()[-1], "last", PLAIN_TAG)
+        images.add_ours(os.environ["RELEASES"], "last", PLAIN_TAG)
         Background(f"{self.folder}/registry.log", *self.enter, sys.executable,
                    f"{HERE}/registry.py", images.folder).wait_for("the registry serves")
 

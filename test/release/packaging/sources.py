@@ -1,19 +1,17 @@
-"""Builds from source: the version, missing libraries, bare systems, arm64 and the last release."""
+"""Builds from source: the version, missing libraries, bare systems and arm64."""
 import functools
 import glob
-import json
 import os
 import re
 import shutil
 import tempfile
 
-from builds import BUILD, MAKE, Background, call, make, make_once, product, read, variable, write
+from builds import MAKE, Background, call, make, make_once, product, read, variable, write
 from harness import BIN, ROOT, Member, expect, expect_in, shared
 from machine import Machine
 from ports import free_ports
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-RELEASED = "e2fd876"  # the first; $RELEASES gives other suites the later ones
 BUILD_DEADLINE_S = 3600
 TOOLS = ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap")
 
@@ -269,39 +267,6 @@ def release(folder):
     expect_in("commit or stash", call(*shell, *MAKE, "release", cwd=clone, code=2))
 
 
-def contents(member):
-    """Returns the keys at the latest and at an early revision, and the leases."""
-    gets = [json.loads(member.ctl("get", "", "--prefix", "-w", "json", f"--rev={revision}"))
-            for revision in (0, 20)]
-    return [get["kvs"] for get in gets], gets[0]["header"]["revision"], member.ctl("lease", "list")
-
-
-def released_data(folder):
-    old = f"{os.path.realpath(ROOT)}/build/releases/{RELEASED}"
-    call(*MAKE, "-j2", "CFLAGS=-O0 -g0", old)
-    member = Member(folder, "--snapshot-count=50", program=f"{old}/etcd-server").start()
-    lease = member.ctl("lease", "grant", "100000").split()[1]
-    for number in range(120):
-        member.ctl("put", f"key{number % 90}", f"{number} " * number * 20 + "end")
-    member.ctl("put", "leased", "value", f"--lease={lease}")
-    member.ctl("del", "key7", "--prefix")
-    member.ctl("compaction", "10")
-    call(f"{old}/etcd-ctl", f"--endpoints={member.endpoint}", "snapshot", "save", "backup",
-         cwd=folder)
-    saved = contents(member)
-    expect(len(saved[0][0]), 80, "keys")
-    member.ctl("put", "last", "write")
-    written = contents(member), member.hash_kv()
-    member.kill()
-
-    member.program = f"{BUILD}/bin/etcd-server"
-    expect((contents(member.start()), member.hash_kv()), written, "the data directory")
-    member.stop()
-    member.data = f"{folder}/restored"
-    call(f"{BIN}/etcd-utl", "snapshot", "restore", f"{folder}/backup", f"--data-dir={member.data}")
-    expect(contents(member.start()), saved, "the backup")
-
-
 def add(tap):
     tap.case("--version prints upstream's version, ours and the commit", versions)
     tap.case("a new commit or version compiles one file", new_commit)
@@ -319,4 +284,3 @@ def add(tap):
                   archive_on_debian_13)
     tap.long_case("the programs cross-compile for arm64, and unit tests pass under qemu", arm64)
     tap.long_case("release: two clones give the same bytes, and changes are refused", release)
-    tap.long_case("a data directory and a backup of the first release open", released_data)

@@ -2,7 +2,7 @@
 import glob
 import os
 
-from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, release, upstream
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, upstream
 from handover import OURS, expect_equal_tables, go_on, join
 from harness import expect, until
 from helpers import UTL, output
@@ -10,10 +10,6 @@ from raw import Raw
 
 CHEAP_LOGINS = "--bcrypt-cost=4"
 SENT = "etcd_network_snapshot_send_success"
-
-
-def server(version):
-    return release(version) if version else OURS
 
 
 def move(member, program, *options):
@@ -56,9 +52,9 @@ def a_snapshot_from_before_any_user(folder, variable):
     go_on(cluster, theirs)
 
 
-def end_in_a_downgrade(folder, version=None):
+def end_in_a_downgrade(folder):
     """Returns a member that was killed with the lower version in its store, but no snapshot."""
-    member = Cluster(folder, CHEAP_LOGINS, programs=[server(version)]).start()[0]
+    member = Cluster(folder, CHEAP_LOGINS, programs=[OURS]).start()[0]
     await_storage_version([member], "3.7.0")
     obstacle = os.path.join(member.data, "member/snap/snap.tmp")
     os.mkdir(obstacle)
@@ -85,20 +81,11 @@ def migrate_takes_the_snapshot_that_is_owed(folder):
     await_storage_version([member.start()], "3.6.0")
 
 
-def upgrade(member, version, upgrades):
-    """Without an upgrade of the server, it is left to etcd-utl to take the snapshot."""
-    if upgrades:
-        if version:
-            move(member, OURS)
-        until(lambda: snapshots(member), "a snapshot")
-
-
-def a_kill_in_a_downgrade(folder, version, upgrades=True):
-    """0.3.0 lowers the storage version all the same, so only the WAL shows what is missing."""
+def a_kill_in_a_downgrade(folder):
     theirs = upstream("ETCD_36")
-    member = end_in_a_downgrade(folder, version).start()
+    member = end_in_a_downgrade(folder).start()
     await_storage_version([member], "3.6.0")
-    upgrade(member, version, upgrades)
+    until(lambda: snapshots(member), "a snapshot")
     move(member, theirs)
     until(lambda: not member.status().get("downgradeInfo", {}).get("enabled"), "the downgrade ends")
     go_on(member.cluster, theirs)
@@ -111,39 +98,35 @@ def a_joiner_gets_the_store_after_a_downgrade(folder):
     until(lambda: cluster[0].metric(SENT), "the store is sent")
 
 
-def a_member_of_36_joins_after_a_downgrade(folder, version):
+def a_member_of_36_joins_after_a_downgrade(folder):
     theirs = upstream("ETCD_36")
-    cluster = Cluster(folder, CHEAP_LOGINS, programs=[server(version)] * 2).start()
+    cluster = Cluster(folder, CHEAP_LOGINS, programs=[OURS] * 2).start()
     downgrade(cluster)
     move(cluster[1], theirs)
-    if version:
-        move(cluster[0], OURS)
     cluster.make_leader(cluster[0])
     cluster[0].insist("downgrade", "cancel")
     join(cluster, theirs)
     go_on(cluster, theirs)
 
 
-def take_over_34(folder, version):
+def take_over_34(folder):
     member = Cluster(folder, CHEAP_LOGINS, programs=[upstream("ETCD_34")]).start()[0]
     member.insist("put", "key", "of 3.4")
-    move(member, server(version))
+    move(member, OURS)
     await_storage_version([member], "3.7.0")
     return member
 
 
-def upstream_joins_after_34(folder, version):
+def upstream_joins_after_34(folder):
     theirs = upstream()
-    member = take_over_34(folder, version)
-    if version:
-        move(member, OURS)
+    member = take_over_34(folder)
     go_on(member.cluster, theirs)
 
 
-def upstream_gets_a_directory_of_34(folder, version, upgrades=True):
+def upstream_gets_a_directory_of_34(folder):
     theirs = upstream()
-    member = take_over_34(folder, version)
-    upgrade(member, version, upgrades)
+    member = take_over_34(folder)
+    until(lambda: snapshots(member), "a snapshot")
     expect(move(member, theirs).insist("get", "key"), "key\nof 3.4\n")
     go_on(member.cluster, theirs)
 
@@ -160,8 +143,4 @@ def register(tap):
                        ("3.6 joins after a downgrade", a_member_of_36_joins_after_a_downgrade),
                        ("3.7 joins after a takeover from 3.4", upstream_joins_after_34),
                        ("3.7 starts after a takeover from 3.4", upstream_gets_a_directory_of_34)):
-        tap.long_case(f"logs: {name} by this release", case, None)
-        tap.long_case(f"logs: {name} by 0.3.0", case, "0.3.0")
-        if "starts" in name:
-            tap.long_case(f"logs: {name} by 0.3.0, with only etcd-utl upgraded", case, "0.3.0",
-                          False)
+        tap.long_case(f"logs: {name}", case)

@@ -7,10 +7,9 @@ import json
 import os
 import shutil
 
-from cluster import Cluster, release, upstream
+from cluster import Cluster, upstream
 from handover import OURS, change, go_on, join, leave
 from harness import Skip, expect, expect_in, tree, until
-from helpers import output
 from logs import CHEAP_LOGINS
 from old_members import members_of, take_over
 from rows import rows_of
@@ -57,24 +56,24 @@ def no_conversion_or_join_beside_35(folder):
     go_on(cluster, upstream())
 
 
-def after_a_raft_snapshot(folder, program, index=0):
-    """Returns a cluster of 3.5 whose member `index` runs `program` on a store from its leader."""
+def after_a_raft_snapshot(folder):
+    """Returns a cluster of 3.5 whose first member runs this server on a store from its leader."""
     cluster = grown(folder, "--snapshot-count=5")
-    moved = cluster[index]
+    moved = cluster[0]
     moved.stop()
-    output(f"{os.path.dirname(program)}/etcd-utl", "migrate", moved.data, "--to-storage=lmdb")
+    run("etcd-utl", "migrate", moved.data, "--to-storage=lmdb")
     for member in cluster.others(moved) * 7:
         member.insist("put", "key", "missed")
     for member in cluster.others(moved):  # a start drops the entries before the last snapshot
         member.kill()
         member.start()
-    moved.program = program
+    moved.program = OURS
     expect_in("saved database snapshot to disk", moved.start().log())
     return cluster
 
 
 def a_received_store_is_corrected(folder):
-    cluster = after_a_raft_snapshot(folder, OURS)
+    cluster = after_a_raft_snapshot(folder)
     for _ in ("the snapshot", "a restart"):
         expect(members_of(cluster[0]), members_of(cluster[1]))
         expect(broken_lists(cluster), [])
@@ -99,20 +98,6 @@ def a_store_that_35_had_yet_to_install_is_corrected(folder):
     expect((voter_count(first), first.insist("get", "key")), (3, "key\nlater\n"))
 
 
-def a_miscounting_member_is_found_and_replaced(folder, index):
-    cluster = after_a_raft_snapshot(folder, release("0.5.0"), index)
-    wrong = cluster[index]
-    until(lambda: broken_lists(cluster) == [wrong.name], "doctor's finding")
-    wrong.stop()
-    cluster.members.remove(wrong)
-    change(cluster[0], f"member remove {wrong.hex_id}", "member not found")
-    take_over(cluster)
-    join(cluster, OURS)
-    expect([voter_count(member) for member in cluster.members], [3] * 3)
-    expect(broken_lists(cluster), [])
-    go_on(cluster)
-
-
 def restore(cluster, source, *flags):
     out = f"{cluster.folder}/out"
     run("etcd-utl", "snapshot", "restore", source, "--all", "--output-dir", out,
@@ -126,16 +111,6 @@ def restore(cluster, source, *flags):
         run(*install, f"{out}/{member.name}")
         member.program = OURS
     expect([voter_count(member) for member in cluster.start().members], [3] * 3)
-
-
-def a_member_that_wrote_alone_is_restored(folder):
-    cluster = after_a_raft_snapshot(folder, release("0.5.0"))
-    for member in cluster.members:
-        member.stop()
-    cluster[0].start().insist("put", "key", "alone")
-    cluster[0].stop()
-    restore(cluster, cluster[0].data, f"--initial-cluster={cluster.initial_cluster()}")
-    expect(cluster[2].insist("get", "key"), "key\nalone\n")
 
 
 def a_backup_needs_its_members_named(folder):
@@ -201,9 +176,7 @@ def a_promoted_survivor_is_compacted(folder):
 def register(tap):
     for case, *arguments in (
             (no_conversion_or_join_beside_35,), (a_received_store_is_corrected,),
-            (a_miscounting_member_is_found_and_replaced, 0),
-            (a_miscounting_member_is_found_and_replaced, 1),
-            (a_member_that_wrote_alone_is_restored,), (a_backup_needs_its_members_named,),
+            (a_backup_needs_its_members_named,),
             (a_replay_needs_the_added_members_named,),
             (the_tools_see_the_promotions, 3), (the_tools_see_the_promotions, 1000),
             (a_promoted_survivor_is_compacted,),

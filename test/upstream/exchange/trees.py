@@ -5,12 +5,13 @@ import shutil
 import struct
 import subprocess
 
-from cluster import release, upstream
+from cluster import upstream
 from disks import copy_tree
 from handover import alone, go_on
 from harness import LONG, Member, expect, expect_in
 from helpers import STORES, UTL, digest, go_program, output
 from raw import Raw
+from released import unpack
 from rows import BRANCH, Bolt
 
 BUCKETS = 10
@@ -120,15 +121,16 @@ def each_command_rewrites_a_lone_branch(folder):
     expect(WARNING in warnings(f"{folder}/saved"), False)
 
 
-def upstream_compacts(folder, writer, cure):
-    """`cure` is the program that rewrites the file of an earlier release."""
-    theirs = upstream()
-    member = Member(folder, program=writer and release(writer)).start()
-    revision = fill_124_leaves(member)
-    backup = f"{folder}/backup.db"
-    member.ctl("snapshot", "save", backup)
-    member.stop()
-    expect(has_lone_branch(backup), writer is not None)
+def upstream_compacts(folder, cure=None):
+    """`cure` is the program that rewrites the backup of release 0.3.0."""
+    theirs, member, backup = upstream(), Member(folder), f"{folder}/snapshot.db"
+    if cure:
+        revision = unpack("0.3.0-lone-branch", folder)["writes"][-1][0]
+    else:
+        revision = fill_124_leaves(member.start())
+        member.ctl("snapshot", "save", backup)
+        member.stop()
+    expect(has_lone_branch(backup), cure is not None)
     etcdutl = os.path.join(os.path.dirname(theirs), "etcdutl")
     if cure == "etcd-utl":
         output(UTL, "snapshot", "save", f"{folder}/again.db", "--data-dir", backup)
@@ -153,7 +155,7 @@ def register(tap):
     tap.long_case("trees: revisions that fill two branches", revisions, 2 * 123, BUCKETS)
     tap.long_case("trees: revisions that fill a branch of branches", revisions, 123 * 123, 1)
     tap.case("trees: each command rewrites a lone branch", each_command_rewrites_a_lone_branch)
-    tap.long_case("trees: upstream compacts our backup", upstream_compacts, None, None)
+    tap.long_case("trees: upstream compacts our backup", upstream_compacts)
     for cure in ("etcd-utl", "etcdutl"):
         tap.long_case(f"trees: upstream compacts a backup of 0.3.0 after {cure}", upstream_compacts,
-                      "0.3.0", cure)
+                      cure)

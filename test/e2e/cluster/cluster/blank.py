@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, READY, WITH_MAJORITY, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, WITH_MAJORITY, Cluster, upstream
 from divergence import DIVERGED, backup, lineage, restore
 from empty import cover, expect_end_for_the_volume, expect_finding, expect_logged
 from harness import expect, expect_in, until
@@ -127,27 +127,6 @@ def it_rejoins_by_itself(folder):
         member.flags += ("--auto-rejoin",)
     expect_all_keys(a.cluster.start()[2])
     expect(record(c).exists(), False)
-
-
-def the_record_outlasts_a_rollback(folder):
-    earlier = release("0.3.0")
-    a, b, c = stopped_beside_b(folder, "--store-format=2")
-    ours = c.program
-    b.kill()
-    c.kill()
-    c.program = earlier
-    start_alone(c).kill()
-    c.program = ours
-    expect_emptied(c.spawn())
-    c.kill()
-    c.program = earlier  # it does not know the record, and follows the member with the data
-    start_alone(c)
-    expect_all_keys(a.start())
-    expect_all_keys(c)
-    c.kill()
-    c.program = ours
-    expect_all_keys(c.start())
-    until(lambda: not record(c).exists(), "the record is removed")
 
 
 def a_late_founder_votes(folder, others=lambda: None):
@@ -385,16 +364,11 @@ def register(tap):
             ("nor without pre-vote", it_does_not_elect_an_outdated_peer, lambda: None,
              "--pre-vote=false"),
             ("nor one of upstream's", it_does_not_elect_an_outdated_peer, upstream),
-            ("nor one of 0.2.0", it_does_not_elect_an_outdated_peer, lambda: release("0.2.0")),
-            ("nor one of 0.3.0", it_does_not_elect_an_outdated_peer, lambda: release("0.3.0")),
             ("a late founder votes for upstream's", a_late_founder_votes, upstream),
-            ("a late founder votes for 0.2.0", a_late_founder_votes, lambda: release("0.2.0")),
-            ("a late founder votes for 0.3.0", a_late_founder_votes, lambda: release("0.3.0")),
             ("the peer cannot be dialed at first", the_peer_cannot_be_dialed_at_first),
             ("the volume appears", its_volume_appears),
             ("the files are put back", its_files_are_put_back_beside_the_record),
             ("it rejoins by itself", it_rejoins_by_itself),
-            ("the record outlasts a rollback", the_record_outlasts_a_rollback),
             ("a crash in the first run is no loss", a_crash_in_the_first_run),
             ("a joiner asks every peer", a_joiner_asks_every_peer),
             ("a joiner asks a peer that starts later", a_joiner_asks_a_peer_that_starts_later),
@@ -403,12 +377,8 @@ def register(tap):
              a_restarted_joiner_asks_at_the_second_url),
             ("a joiner follows a leader that it cannot dial",
              a_joiner_follows_a_leader_that_it_cannot_dial),
-            ("a joiner of 0.3.0 is upgraded before it catches up",
-             a_joiner_is_upgraded_before_it_catches_up, lambda: release("0.3.0")),
             ("a joiner of upstream's is upgraded before it catches up",
              a_joiner_is_upgraded_before_it_catches_up, upstream),
-            ("a late founder of 0.3.0 is upgraded before it catches up",
-             a_late_founder_is_upgraded_before_it_catches_up, lambda: release("0.3.0")),
             ("a late founder of upstream's is upgraded before it catches up",
              a_late_founder_is_upgraded_before_it_catches_up, upstream),
             ("a refusal is no sign of a leader", a_refusal_is_no_sign_of_a_leader),

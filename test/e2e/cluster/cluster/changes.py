@@ -4,8 +4,7 @@ import re
 import subprocess
 import urllib.request
 
-from cluster import READY, Cluster
-from cluster import release as released
+from cluster import READY, Cluster, upstream
 from harness import BIN, expect, expect_in, until
 
 
@@ -90,7 +89,7 @@ def the_release_is_reported(folder):
 
 
 def another_release_is_unknown(folder):
-    cluster = Cluster(folder, size=2, programs=[None, released("0.3.0")]).start()
+    cluster = Cluster(folder, size=2, programs=[None, upstream()]).start()
     release, commit = own_build()
     expect(reported(cluster[0]),
            (f"all serve etcd 3.7.1; releases: m1 {release} ({commit}), m2 unknown",
@@ -109,4 +108,4 @@ def register(tap):
              a_new_cluster_serves_with_its_version)
     tap.case("changes: each is logged by every member", each_change_is_logged_everywhere)
     tap.case("changes: the release is logged and reported", the_release_is_reported)
-    tap.long_case("changes: an earlier release is shown as unknown", another_release_is_unknown)
+    tap.long_case("changes: upstream's release is shown as unknown", another_release_is_unknown)

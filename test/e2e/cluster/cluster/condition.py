@@ -13,7 +13,7 @@ import urllib.request
 
 import kinds
 from bad_disk import fault, with_shim
-from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
+from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
 from disks import fill, fill_under, logged, volume
 from harness import BIN, expect, expect_in, until
 from isolation import GO, RETRY
@@ -165,8 +165,7 @@ def a_disk_fills_while_a_commit_is_held(folder, stops):
 
 
 def among_members_of_the_last_release(folder):
-    """They answer no report, and hear the commit index in every message of an election."""
-    cluster = start(folder, *QUICK_ELECTIONS, programs=[None, release_0_1(), release_0_1()])
+    cluster = start(folder, *QUICK_ELECTIONS, programs=[None, last_release(), last_release()])
     ours = cluster[0]
     for name, reason in (("full", "disk_full"), ("hung-store", "store_hung"),
                          ("hung-wal", "wal_hung")):

@@ -7,7 +7,7 @@ import time
 import urllib.request
 
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, WITH_MAJORITY, Cluster,
-                     release_0_1, upstream)
+                     upstream)
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from recovery import LAX, damage_a_value, put_many
@@ -363,7 +363,7 @@ def run_as(member, program):
 
 
 def an_upgraded_cluster_gets_a_lineage(folder):
-    cluster, path = cluster_with_a_backup(folder, programs=[release_0_1()] * 3)
+    cluster, path = cluster_with_a_backup(folder, programs=[upstream()] * 3)
     for member in cluster.members:
         run_as(member, None)
     expect_agreement(cluster)
@@ -382,27 +382,6 @@ def to_upstream_and_back(folder):
     expect_agreement(cluster)
     expect(lineage_id(member), before)
     go_on(cluster, upstream())
-
-
-def rolled_back_in_two_ways(folder):
-    """The first member loses its lineage on the way back, and is the first to be upgraded."""
-    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
-    before = lineage_id(*cluster.members)
-    for member in cluster.members:
-        member.stop()
-        member.program = release_0_1()
-    utl("migrate", "--data-dir", cluster[0].data, "--to-storage", "bbolt")
-    for member in cluster[1:]:
-        utl("defrag", "--data-dir", member.data, "--store-format=1")
-    cluster.start()
-    run_as(cluster[0], None)
-    for number in range(20):
-        cluster[0].insist("put", "a", str(number))
-    expect_in(lineage(cluster[0]).get("historyId"), (None, before))  # if that release tells it
-    for member in cluster[1:]:
-        run_as(member, None)
-    expect_agreement(cluster)
-    expect(lineage_id(cluster[0]), before)
 
 
 def start_alone(member):
@@ -478,8 +457,6 @@ def register(tap):
     tap.long_case("divergence: an upgraded cluster gets a history",
                   an_upgraded_cluster_gets_a_lineage)
     tap.long_case("divergence: to upstream and back", to_upstream_and_back)
-    tap.long_case("divergence: rolled back in two ways, and upgraded again",
-                  rolled_back_in_two_ways)
     tap.long_case("divergence: founders start apart", founders_start_apart)
     tap.long_case("divergence: restored by both tools", restored_by_both_tools)
     tap.long_case("divergence: the alarm names a changed member of upstream's",

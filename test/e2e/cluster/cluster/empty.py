@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, READY, WITH_MAJORITY, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, WITH_MAJORITY, Cluster, upstream
 from disks import utl
 from divergence import (DIVERGED, backup, cluster_with_a_backup, expect_aside, lineage, lineage_id,
                         mark, restore)
@@ -390,7 +390,6 @@ def register(tap):
             ("the first of two is wiped beside upstream's", the_first_of_two_is_wiped, upstream),
             ("the wiped first member never serves", it_never_serves, lambda: None),
             ("nor beside upstream's members", it_never_serves, upstream),
-            ("nor beside those of 0.2.0", it_never_serves, lambda: release("0.2.0")),
             ("a young founder yields in spite of writes", the_others_return_later, False),
             ("an established founder only reports", the_others_return_later, True),
             ("two run beneath their volumes", two_return_empty, the_volumes_appear),

@@ -9,8 +9,8 @@ import random
 import signal
 
 import cores
-from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour, release,
-                     upstream)
+from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, flavour,
+                     last_release, upstream)
 from contenders import Contenders
 from divergence import expect_agreement, utl
 from handover import go_on
@@ -165,7 +165,7 @@ def swapping_run(folder):
     seed = int(fresh_seed())
     print(f"# SEED={seed}", flush=True)
     ours = os.path.join(BIN, "etcd-server")
-    programs = [upstream(), ours, release("0.2.0"), ours]
+    programs = [upstream(), ours, last_release(), ours]
     run, repeated = Run(folder, seed, locks=False), False
     losses = run.random.sample([Run.isolate, Run.deafen, Run.kill], 3)
     pairs = len(programs) * len(losses)

@@ -3,7 +3,7 @@ import concurrent.futures
 import http.client
 import json
 
-from cluster import Cluster, release_0_1, upstream
+from cluster import Cluster, upstream
 from harness import DEADLINE_S, expect, expect_in, until
 from ports import free_port
 from removal import LAX, wal_holds
@@ -12,7 +12,7 @@ TOO_MANY = "too many learner members"
 
 
 def server_of(variable):
-    return release_0_1() if variable == "RELEASES" else variable and upstream(variable)
+    return variable and upstream(variable)
 
 
 def listed(member):
@@ -77,8 +77,8 @@ def a_joiner_with_a_lower_limit(folder, variable=None):
 
 
 def a_member_that_missed_a_learner_names_the_flag(folder):
-    """It has refused the learner under an earlier release, by a lower limit than the leader's."""
-    cluster = Cluster(folder, LAX, programs=[release_0_1()] * 3)
+    """It has refused the learner as upstream, by a lower limit than the leader's."""
+    cluster = Cluster(folder, LAX, programs=[upstream()] * 3)
     for member in cluster[:2]:
         member.flags += ("--max-learners=2",)
     cluster.start().make_leader(cluster[0])
@@ -120,7 +120,7 @@ def register(tap):
     for name, case in (("refused, raised and added again", refuse_raise_and_add_again),
                        ("a joiner with a lower limit", a_joiner_with_a_lower_limit)):
         tap.case(f"learner limit: {name}", case)
-        for variable in ("ETCD_PEER", "ETCD_36", "RELEASES"):
+        for variable in ("ETCD_PEER", "ETCD_36"):
             tap.long_case(f"learner limit: {name}, led by {variable}", case, variable)
     tap.long_case("learner limit: a member that missed a learner names the flag",
                   a_member_that_missed_a_learner_names_the_flag)

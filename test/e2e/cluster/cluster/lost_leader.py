@@ -7,7 +7,7 @@ import os
 import socket
 import subprocess
 
-from cluster import Cluster, release, upstream
+from cluster import Cluster, upstream
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 
 PENDING = "etcd_server_proposals_pending"
@@ -116,8 +116,8 @@ def a_leader_that_loses_large_packets(folder):
     expect_in("entries do not reach the followers in time", leader.log())
 
 
-def not_repeated_without_the_promise(folder, program):
-    cluster = block_sender(folder, program=program())
+def not_repeated_without_the_promise(folder):
+    cluster = block_sender(folder, program=upstream())
     _, sender, successor = cluster.members
     call = begin(sender, "put", "passed-on", "1")
     cluster.make_leader(successor)
@@ -135,6 +135,5 @@ def register(tap):
                   repeated_after_a_half_close)
     tap.long_case("lost leader: it steps down if its links lose large packets",
                   a_leader_that_loses_large_packets)
-    for name, program in (("upstream", upstream), ("0.2.0", lambda: release("0.2.0"))):
-        tap.long_case(f"lost leader: {name} passes a write on, so it is not repeated",
-                      not_repeated_without_the_promise, program)
+    tap.long_case("lost leader: upstream passes a write on, so it is not repeated",
+                  not_repeated_without_the_promise)

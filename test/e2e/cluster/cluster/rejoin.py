@@ -11,7 +11,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, release_0_1,
+from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, READY, SNAPSHOT_LAG, Cluster, last_release,
                      upstream)
 from disks import utl, volume
 from divergence import (backup, changed_leader, cluster_with_a_backup, expect_aside, lineage_id,
@@ -737,7 +737,7 @@ def register(tap):
             ("two of five, one at a time", two_of_five),
             ("founding needs every member", founding_needs_everybody),
             ("founding with upstream", founding_with_others, upstream),
-            ("founding with the last release", founding_with_others, release_0_1),
+            ("founding with the last release", founding_with_others, last_release),
             ("founding with different flags waits", founding_with_other_flags),
             ("refuses two of three, until the survivor is forced", two_of_three, True),
             ("refuses while all peers are unreachable", all_peers_unreachable),

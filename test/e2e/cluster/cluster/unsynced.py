@@ -9,7 +9,7 @@ import time
 
 import foreign
 import power_loss as replay
-from cluster import QUICK_ELECTIONS, Cluster, release_0_1
+from cluster import QUICK_ELECTIONS, Cluster, last_release
 from handover import go_on
 from harness import BIN, LONG, expect, expect_in, fresh_seed, until
 from ports import free_port
@@ -111,15 +111,15 @@ def an_overwritten_entry_is_not_taken_for_committed(folder):
 
 
 def the_last_release_opens_what_a_power_loss_leaves(folder):
-    cluster, disks = start_with_disks(folder, "--store-format=1", "--snapshot-count=10",
-                                      "--backend-batch-limit=1", traced=True)
+    cluster, disks = start_with_disks(folder, "--snapshot-count=10", "--backend-batch-limit=1",
+                                      traced=True)
     member = cluster.leader()
     for number in range(30):
         if number == 15:
             disks[member].slow(1500)
         member.insist("put", f"k{number}", "v")
     disks[member].lose_power()
-    member.program, member.flags = release_0_1(), ()
+    member.program, member.flags = last_release(), ()
     cluster.start().expect_equal_hashes()
 
 

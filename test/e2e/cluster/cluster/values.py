@@ -7,7 +7,7 @@ import random
 import socket
 import subprocess
 
-from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, Cluster, upstream
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from peer_port import ask
@@ -347,27 +347,19 @@ def a_joiner_gets_the_store(folder, kind):
     until(lambda: "applied snapshot" in joiner.log(), "the joiner's snapshot")
 
 
-def what_0_3_0_stored_never_reaches_upstream(folder, kind, corrects_early):
-    cluster = Cluster(folder, LAX, programs=[release("0.3.0")] * 2)
+def a_corrected_value_never_reaches_upstream(folder, kind):
+    cluster = Cluster(folder, STEADY, LAX, size=2).start()
     first, second = cluster.members
-    if kind == "name":
-        second.name = LATIN_1
-    cluster.start()
     if kind == "URL":
-        expect(call(first, CLUSTER + "MemberUpdate", (1, second.id), (2, bracketed(second))).status,
-               OK)
-    if kind == "role":
-        first.insist("role", "add", LONG_NAME)
-    if corrects_early:
-        correct(cluster, kind)
+        store_urls(cluster, second, [bracketed(second)])
+    elif kind == "name":
+        store_name(cluster, second)
+    else:
+        store_role(cluster, LONG_NAME)
     for member in cluster.members:
-        before = member.id
         member.stop()
-        member.program = os.path.join(BIN, "etcd-server")
-        expect(member.start().status()["header"]["member_id"], before)
-    if not corrects_early:
-        correct(cluster, kind)
-    second.name = "m2"  # for the settings of the others, and its own next start
+        member.start()
+    correct(cluster, kind)
     joiner = cluster.add(program=upstream()).start()
     joiner.insist("put", "from", "upstream")
     for member in (first, second):
@@ -383,11 +375,9 @@ def register(tap):
     for kind in ("URL", "blank", "name", "role"):
         tap.case(f"values: after a bad {kind}, a joiner gets the store", a_joiner_gets_the_store,
                  kind)
-    for kind, early in (("URL", False), ("URL", True), ("name", False), ("role", False),
-                        ("role", True)):
-        tap.long_case(f"values: a bad {kind} of 0.3.0, corrected {'before' if early else 'after'} "
-                      "the upgrade, never reaches upstream",
-                      what_0_3_0_stored_never_reaches_upstream, kind, early)
+    for kind in ("URL", "name", "role"):
+        tap.long_case(f"values: a bad {kind} that was corrected never reaches upstream",
+                      a_corrected_value_never_reaches_upstream, kind)
     for case in (a_new_member_with_a_bad_value_does_not_start, requests_with_bad_values_are_refused,
                  a_member_that_has_run_starts_with_bad_values, a_bad_url_is_not_announced_to_peers,
                  urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed,

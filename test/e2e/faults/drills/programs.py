@@ -4,7 +4,7 @@ import subprocess
 
 ETCD_PEER = os.environ.get("ETCD_PEER", "")
 ETCDUTL = os.path.join(os.environ.get("UPSTREAM") or os.path.dirname(ETCD_PEER), "etcdutl")
-RELEASES = os.environ.get("RELEASES", "").split()
+RELEASES = os.environ.get("RELEASES", "")
 VARIABLES = {"upstream": "ETCD_PEER", "etcdutl": "UPSTREAM", "release": "RELEASES"}
 
 
@@ -20,7 +20,7 @@ def ours(name):
 
 def server(version):
     if version == "release":
-        return os.path.join(RELEASES[-1], "etcd-server")
+        return os.path.join(RELEASES, "etcd-server")
     return ETCD_PEER if version == "upstream" else ours("etcd-server")
 
 

@@ -7,7 +7,7 @@ import subprocess
 import time
 
 from auth_api import CHEAP, NO_USER, OK, Api
-from cluster import QUICK_ELECTIONS, Cluster, release_0_1, upstream
+from cluster import QUICK_ELECTIONS, Cluster, upstream
 from handover import go_on
 from harness import DEADLINE_S, Member, expect, expect_in, until
 from sample import db, fill, flip, get_all, noise, pairs_of, put_all, read, tool, utl
@@ -346,8 +346,8 @@ def upstreams_client_sees_no_failed_read(folder):
         expect_repaired(cluster, cluster[0], pairs | big, count)
 
 
-def without_a_donor_it_stays_aside_and_still_votes(folder, other):
-    cluster, _ = mixed(folder, other(), other())
+def without_a_donor_it_stays_aside_and_still_votes(folder):
+    cluster, _ = mixed(folder, upstream(), upstream())
     victim = cluster[0]
     flip(db(victim), ROW)
     expect(victim.ctl("--command-timeout=1s", "get", "/noise/1", check=False).stdout, "")
@@ -357,8 +357,8 @@ def without_a_donor_it_stays_aside_and_still_votes(folder, other):
     cluster[2].insist("put", "a majority", "with the damaged member")
 
 
-def the_leaders_ordinary_snapshot_repairs_too(folder, other):
-    cluster, pairs = mixed(folder, other(), other())
+def the_leaders_ordinary_snapshot_repairs_too(folder):
+    cluster, pairs = mixed(folder, upstream(), upstream())
     victim = cluster[0]
     flip(db(victim), ROW)
     meet_damage(victim, "/noise/1")
@@ -379,9 +379,8 @@ def the_leaders_ordinary_snapshot_repairs_too(folder, other):
         # Upstream's leader keeps its whole log for 30 seconds after it has sent a snapshot.
         until(lambda: repaired(0), f"a snapshot after {MOST_MB} MB")
     expect_repaired(cluster, victim, pairs)
-    if other is upstream:
-        cluster[1].insist("del", "big", "--prefix")  # they would make each transfer slow
-        go_on(cluster, upstream())
+    cluster[1].insist("del", "big", "--prefix")  # they would make each transfer slow
+    go_on(cluster, upstream())
 
 
 def a_follower_is_the_donor_under_upstreams_leader(folder):
@@ -441,5 +440,4 @@ def register(tap):
         without_a_donor_it_stays_aside_and_still_votes,
         the_leaders_ordinary_snapshot_repairs_too,
     ):
-        for other in (upstream, release_0_1):
-            tap.long_case(f"{name(case)} ({other.__name__})", case, other)
+        tap.long_case(f"{name(case)} (upstream)", case)

@@ -9,7 +9,7 @@ import subprocess
 from datetime import datetime
 from pathlib import Path
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, last_release
 from harness import expect, expect_in, until
 from kit import add_cases, backup, flip, gauges, manifests, newest_file, restored, sequences
 from restoring import now
@@ -313,16 +313,15 @@ def manifests_without_the_newer_members_work(folder):
     expect(sequences(backups), [1, 2, 4])
 
 
-def a_release_and_this_one_read_each_other(folder, version):
-    old, timeless = os.path.dirname(release(version)), version == "0.2.0"
+def the_last_release_and_this_one_read_each_other(folder):
+    old = os.path.dirname(last_release())
     server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
     backup(server, backups, ctl=f"{old}/etcd-ctl")
     put(server, "key", "1")
     subprocess.run([f"{old}/etcd-wal", "archive", server.data, archive], check=True,
                    capture_output=True)
     keys, log = restored(folder, backups, "--replay", archive, "--to-time", now())
-    expect((keys, "is unknown" in log, "did not record" in log),
-           ({"key": "1"}, timeless, timeless), log)
+    expect((keys, "is unknown" in log, "did not record" in log), ({"key": "1"}, False, False), log)
     backup(server, backups, "--keep=1", "--archive", archive)
     put(server, "key", "2")
     archiver = follow(server.data, archive)
@@ -381,6 +380,5 @@ def add(tap):
                verify_passes_if_the_wal_has_only_failed_transactions,
                a_filter_beside_an_archive_is_warned_of, manifests_without_the_newer_members_work],
               [a_member_that_is_cut_off_is_not_current, archiving_goes_on_after_a_forced_cluster])
-    for version in ("0.2.0", "0.3.0", "0.4.0"):
-        tap.long_case(f"archiving: {version} and this release read each other",
-                      a_release_and_this_one_read_each_other, version)
+    tap.long_case("archiving: the last release and this one read each other",
+                  the_last_release_and_this_one_read_each_other)

@@ -11,7 +11,7 @@ import urllib.request
 
 import foreign
 from background import Background
-from cluster import QUICK_ELECTIONS, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, Cluster, last_release, upstream
 from disks import needs_root, revision, utl, volume
 from harness import DEADLINE_S, Member, Skip, expect, expect_in, until
 from ports import free_port
@@ -377,10 +377,9 @@ def ours():
 def add(tap):
     tap.case("deliver: an export that is cut short deletes nothing", a_cut_export_deletes_nothing,
              lambda: CTL)
-    for version in ("0.3.0", "0.4.0"):
-        tap.long_case(f"deliver: {version} rejects an export that is cut short",
-                      a_cut_export_deletes_nothing,
-                      lambda version=version: f"{os.path.dirname(release(version))}/etcd-ctl")
+    tap.long_case("deliver: the last release rejects an export that is cut short",
+                  a_cut_export_deletes_nothing,
+                  lambda: f"{os.path.dirname(last_release())}/etcd-ctl")
     tap.case("deliver: exit 0 of export --dir means durable", exit_0_means_durable)
     tap.case("deliver: many files share a sync", many_files_share_a_sync, 300, 1024)
     tap.case("deliver: a few descriptors are enough", many_files_share_a_sync, 40, 32)

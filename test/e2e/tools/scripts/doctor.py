@@ -11,7 +11,7 @@ import time
 import types
 import urllib.request
 
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, Cluster, upstream
 from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
@@ -596,39 +596,6 @@ def auth_revisions_differ(folder):
            ["ok"])
 
 
-def the_cures_for_an_auth_revision(folder, restarts):
-    """The snapshots of version 0.3.0 lack the revision until the first user is added."""
-    cluster = Cluster(folder, LAX, *EARLY_SNAPSHOTS, "--bcrypt-cost=4",
-                      programs=[release("0.3.0")] * 2).start()
-    first = cluster[0]
-    first.insist("import", "--escape", "--batch=1",
-                 input="".join(f"{i}\tv\n" for i in range(SNAPSHOT_LAG)))
-    third = cluster.add(program=upstream()).start()
-    expect_problems(first.endpoint, ["warning auth-revision m3"], saying="restart it")
-    if restarts:
-        third.stop()
-        third.start()
-    first.insist("user", "add", "root:secret")
-    first.insist("user", "grant-role", "root", "root")
-    first.insist("auth", "enable")
-    root = "--user=root:secret"
-    if not restarts:
-        expect_problems(first.endpoint, ["broken auth-revision m3"], root, saying="replace")
-        third.insist(root, "put", "only", "here")
-        expect(first.insist(root, "get", "only"), "", "the write is missing on the others")
-        third.insist(root, "snapshot", "save", os.path.join(folder, "third.db"))
-        first.insist(root, "member", "remove", third.hex_id)
-        third.kill()
-        cluster.members.remove(third)
-        third = cluster.new_member(program=upstream())
-        third.state = "existing"
-        first.insist(root, "member", "add", third.name, f"--peer-urls={third.peer_url}")
-        third.start()
-    third.insist(root, "put", "after", "the cure")
-    expect(first.insist(root, "get", "after"), "after\nthe cure\n")
-    expect_problems(first.endpoint, [], root)
-
-
 def a_peer_url_that_upstream_cannot_parse(folder):
     member = Cluster(folder, size=1).start()[0]
     url = member.peer_url.encode()
@@ -665,9 +632,6 @@ def add(tap):
     tap.case("doctor: a failed read is no difference", a_failed_read_is_no_difference)
     tap.case("doctor: member lists differ", member_lists_differ)
     tap.case("doctor: auth revisions differ", auth_revisions_differ)
-    for restarts, cure in ((True, "a restart"), (False, "a replacement")):
-        tap.long_case(f"doctor, upstream: {cure} cures an auth revision",
-                      the_cures_for_an_auth_revision, restarts)
     tap.case("doctor: a peer URL that upstream cannot parse", a_peer_url_that_upstream_cannot_parse)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
