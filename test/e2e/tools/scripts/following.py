@@ -1,4 +1,5 @@
 """Positions, held output and locks, beyond the cells of hazards_read.py."""
+import contextlib
 import filecmp
 import os
 import subprocess
@@ -58,15 +59,21 @@ def a_future_revision_is_no_restore(folder):
     expect_in("key\nc\n", second.output())
 
 
+def signalling_descriptors(pid):
+    count = 0
+    for info in Path(f"/proc/{pid}/fdinfo").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # it was closed meanwhile
+            count += bool(int(info.read_text().split()[3], 8) & os.O_ASYNC)
+    return count
+
+
 def a_killed_lock_ends_its_command(folder):
     m = Member(folder).start()
     script = "trap 'echo ended; kill $!; exit' TERM; sleep 600 & echo started; wait"
     holder = Background(folder, ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, "lock", "l",
                                  "--", "sh", "-c", script])
     holder.wait_for("started")
-    fds = Path(f"/proc/{holder.child.pid}/fdinfo")
-    until(lambda: sum(bool(int(fd.read_text().split()[3], 8) & os.O_ASYNC)
-                      for fd in fds.iterdir()) == 2, "the lock has bound its command")
+    until(lambda: signalling_descriptors(holder.child.pid) == 2, "the lock has bound its command")
     holder.child.kill()
     until(lambda: "ended" in holder.output(), "the end of the command")
 
