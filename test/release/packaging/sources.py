@@ -45,6 +45,7 @@ def only_linked_libraries(_folder):
     if "lz4" in linked:  # Debian 13's brings xxhash
         linked.update(re.findall(r"-l(\w+)", call("pkg-config", "--libs-only-l", "liblz4")))
     expect(sorted(named - linked), [], "libraries that no program needs")
+    named.add("unistring")  # the static programs need it for libidn2
     files = [call("gcc", f"-print-file-name=lib{name}.so").strip() for name in named]
     files = [f"*/{'/'.join(os.path.normpath(path).split('/')[-2:])}" for path in files]
     owners = {line.split(":")[0] for line in call("dpkg-query", "--search", *files).splitlines()}
