@@ -3,6 +3,7 @@
 #include "watch_output.h"
 
 #include "cli/spool.h"
+#include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/pack.h"
 #include "pb/unpack.h"
@@ -101,7 +102,7 @@ int watch_output_drain(struct watch_output *o, struct errmsg *em)
     cli_spool_free(o->spool);
     o->spool = NULL;
     if (result < 0)
-        return cli_fail(em, CLI_ERROR, "cannot queue events in %s: %s", cli_temp_dir(),
+        return cli_fail(em, CLI_ERROR, "cannot queue events in %s: %s", file_temp_dir("/tmp"),
                         err_text(result));
     if (result != CLI_OK) *em = o->why;
     return result;

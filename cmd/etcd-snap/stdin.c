@@ -1,10 +1,10 @@
 /* What commands begin with, and `-`: standard input, copied into a file without a name, since what is in a snapshot is found by
  * place, and a pipe has none. */
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "os/disk.h"
+#include "os/file_util.h"
 #include "snap.h"
 #include "snap/datadir.h"
 
@@ -20,8 +20,7 @@ void snap_begin(struct snap_tool *t, const struct cli_call *call)
     struct cli_flags f = call->flags;
     struct cli_table *table = NULL;
     const struct cli_flag *flag = cli_flags_named(&f, bytes_str("timeout"), &table);
-    const char *temp = getenv("TMPDIR");
-    o->temp_dir = temp != NULL && *temp != '\0' ? temp : NULL;
+    o->temp_dir = file_temp_dir(NULL);
     /* Unless somebody says how long, nobody wants to wait for a server to stop. */
     if (flag != NULL && cli_flag_changed(table, flag))
         o->lock_wait_ns = t->globals.timeout_ns <= 0 ? -1 : t->globals.timeout_ns;

@@ -6,7 +6,6 @@
 
 #include <fcntl.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -52,12 +51,6 @@ struct cli_spool {
     int error;
 };
 
-const char *cli_temp_dir(void)
-{
-    const char *dir = getenv("TMPDIR");
-    return dir != NULL && *dir != '\0' ? dir : "/tmp";
-}
-
 /* --- the file --- */
 
 static uint64_t least(uint64_t a, uint64_t b)
@@ -80,7 +73,7 @@ static bool ring_open(struct ring *r)
 {
     struct rlimit limit;
     if (getrlimit(RLIMIT_FSIZE, &limit) < 0) return false;
-    if (file_open_nameless(cli_temp_dir(), &r->fd, NULL) < 0) return false;
+    if (file_open_nameless(file_temp_dir("/tmp"), &r->fd, NULL) < 0) return false;
     const uint64_t most = least(limit.rlim_cur, spare_bytes(r->fd) / 2);
     r->capacity = least(CLI_SPOOL_FILE_BYTES_MAX, most) / BLOCK_BYTES * BLOCK_BYTES;
     return true;
@@ -111,25 +104,20 @@ static void ring_close(struct ring *r)
 
 static bool ring_write(const struct ring *r, uint64_t at, struct bytes data)
 {
-    for (size_t done = 0; done < data.len;) {
-        const uint64_t offset = (at + done) % r->capacity;
-        const size_t len = (size_t)least(data.len - done, r->capacity - offset);
-        const ssize_t n = pwrite(r->fd, data.data + done, len, (off_t)offset);
-        if (n <= 0) return false;
-        done += (size_t)n;
-    }
-    return true;
+    const size_t first = (size_t)least(data.len, r->capacity - at % r->capacity);
+    return file_write_at(r->fd, at % r->capacity, bytes_of(data.data, first)) == 0 &&
+           (first == data.len ||
+            file_write_at(r->fd, 0, bytes_of(data.data + first, data.len - first)) == 0);
 }
 
 static int ring_read(struct ring *r, void *out, size_t bytes)
 {
     ASSERT(bytes <= r->tail - r->head);
-    for (size_t done = 0; done < bytes;) {
+    for (size_t done = 0, got = 0; done < bytes; done += got) {
         const uint64_t offset = (r->head + done) % r->capacity;
         const size_t len = (size_t)least(bytes - done, r->capacity - offset);
-        const ssize_t n = pread(r->fd, (uint8_t *)out + done, len, (off_t)offset);
-        if (n <= 0) return E_IO;
-        done += (size_t)n;
+        if (file_read_at(r->fd, offset, (uint8_t *)out + done, len, &got) < 0 || got < len)
+            return E_IO;
     }
     r->head += bytes;
     return 0;

@@ -40,7 +40,4 @@ bool cli_spool_hold(struct cli_spool *s, struct bytes record);
  * Returns as cli_spool_put(). */
 int cli_spool_drain(struct cli_spool *s);
 
-/* Returns the directory for temporary files. */
-const char *cli_temp_dir(void);
-
 #endif

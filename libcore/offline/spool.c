@@ -35,16 +35,6 @@ struct pump {
     const char *damage;        /* with E_CORRUPT */
 };
 
-static int read_at(int fd, uint64_t offset, uint8_t *data, size_t len, size_t *got)
-{
-    ssize_t n = 0;
-    do {
-        n = pread(fd, data, len, (off_t)offset);
-    } while (n < 0 && errno == EINTR);
-    *got = n < 0 ? 0 : (size_t)n;
-    return n < 0 ? err_from_errno(errno) : 0;
-}
-
 static int damaged(struct pump *p, const char *how)
 {
     p->damage = how;
@@ -60,7 +50,7 @@ static int compare_with_file(struct pump *p, struct bytes piece)
 {
     ASSERT(piece.len <= PIECE_BYTES);
     size_t got = 0;
-    int rc = read_at(p->to, p->put_bytes, p->spare, piece.len, &got);
+    int rc = file_read_at(p->to, p->put_bytes, p->spare, piece.len, &got);
     if (rc < 0 || bytes_eq(bytes_of(p->spare, got), piece)) return rc;
     return damaged(p, "its content differs from the snapshot");
 }
@@ -96,7 +86,7 @@ static int pump_all(struct pump *p)
     size_t got = 1;
     int rc = 0;
     for (uint64_t at = 0; rc == 0 && got > 0; at += got) {
-        rc = read_at(p->from, at, p->in, PIECE_BYTES, &got);
+        rc = file_read_at(p->from, at, p->in, PIECE_BYTES, &got);
         if (rc == 0) rc = interrupt_check();
         if (rc == 0) rc = pump_piece(p, (ZSTD_inBuffer){p->in, got, 0});
     }
@@ -191,7 +181,7 @@ static bool is_compressed(int fd)
 {
     uint8_t head[4];
     size_t got = 0;
-    if (read_at(fd, 0, head, sizeof head, &got) < 0 || got < sizeof head) return false;
+    if (file_read_at(fd, 0, head, sizeof head, &got) < 0 || got < sizeof head) return false;
     const uint32_t magic = endian_load_le32(head);
     return magic == ZSTD_MAGICNUMBER ||
            (magic & ZSTD_MAGIC_SKIPPABLE_MASK) == ZSTD_MAGIC_SKIPPABLE_START;
@@ -202,7 +192,7 @@ static uint64_t declared_bytes(int fd)
 {
     uint8_t head[FRAME_HEADER_BYTES_MAX];
     size_t got = 0;
-    (void)read_at(fd, 0, head, sizeof head, &got);
+    (void)file_read_at(fd, 0, head, sizeof head, &got);
     const uint64_t bytes = ZSTD_getFrameContentSize(head, got);
     return bytes == ZSTD_CONTENTSIZE_UNKNOWN || bytes == ZSTD_CONTENTSIZE_ERROR ? 0 : bytes;
 }

@@ -25,6 +25,7 @@
 #include "base/pace.h"
 #include "os/clock.h"
 #include "os/disk_reserve.h"
+#include "os/file_util.h"
 #include "os/flusher.h"
 #include "os/heap.h"
 #include "os/optional.h"
@@ -119,17 +120,8 @@ static int disk_read(void *arg, struct disk_file *f, uint64_t offset, void *data
                      size_t *got)
 {
     (void)arg;
-    size_t done = 0;
     set_direct(f, false);
-    while (done < len) {
-        ssize_t n = pread(f->fd, (char *)data + done, len - done, (off_t)(offset + done));
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return err_from_errno(errno);
-        if (n == 0) break;
-        done += (size_t)n;
-    }
-    *got = done;
-    return 0;
+    return file_read_at(f->fd, offset, data, len, got);
 }
 
 /* Waits until the device has written the first `end` bytes. Fails as sync_file_range() does. */
@@ -180,16 +172,9 @@ static int stream_grown(struct disk_file *f, uint64_t end)
 static int disk_write(void *arg, struct disk_file *f, uint64_t offset, struct bytes data)
 {
     (void)arg;
-    size_t done = 0;
     set_direct(f, false);
-    while (done < data.len) {
-        ssize_t n = pwrite(f->fd, data.data + done, data.len - done, (off_t)(offset + done));
-        if (n < 0 && errno == EINTR) continue;
-        if (n < 0) return err_from_errno(errno);
-        if (n == 0) return E_IO; /* never on a regular file; would loop for ever */
-        done += (size_t)n;
-    }
-    return f->stream ? stream_grown(f, offset + data.len) : 0;
+    const int rc = file_write_at(f->fd, offset, data);
+    return rc == 0 && f->stream ? stream_grown(f, offset + data.len) : rc;
 }
 
 /* Returns the least that the device writes without reading first, up to a page. A partition has the

@@ -176,6 +176,12 @@ int file_write_atomic(const struct disk *d, const char *path, struct bytes conte
     return rc == 0 ? 0 : fail("cannot sync the directory of", path, rc, em);
 }
 
+const char *file_temp_dir(const char *fallback)
+{
+    const char *dir = getenv("TMPDIR");
+    return dir != NULL && *dir != '\0' ? dir : fallback;
+}
+
 /* For a file system without O_TMPFILE. Returns -1 with errno. */
 static int open_and_unlink(const char *dir)
 {
@@ -195,6 +201,32 @@ int file_open_nameless(const char *dir, int *fd, struct errmsg *em)
     if (rc < 0) errmsg_set(em, "cannot create a temporary file in %s: %s", dir, err_text(rc));
     if (rc == 0) *fd = made;
     return rc;
+}
+
+int file_read_at(int fd, uint64_t offset, void *data, size_t len, size_t *got)
+{
+    size_t done = 0;
+    while (done < len) {
+        ssize_t n = pread(fd, (char *)data + done, len - done, (off_t)(offset + done));
+        if (n < 0 && errno == EINTR) continue;
+        if (n < 0) return err_from_errno(errno);
+        if (n == 0) break;
+        done += (size_t)n;
+    }
+    *got = done;
+    return 0;
+}
+
+int file_write_at(int fd, uint64_t offset, struct bytes data)
+{
+    for (size_t done = 0; done < data.len;) {
+        ssize_t n = pwrite(fd, data.data + done, data.len - done, (off_t)(offset + done));
+        if (n < 0 && errno == EINTR) continue;
+        if (n < 0) return err_from_errno(errno);
+        if (n == 0) return E_IO; /* never on a regular file; would loop for ever */
+        done += (size_t)n;
+    }
+    return 0;
 }
 
 ssize_t file_write_some(int fd, struct bytes data)

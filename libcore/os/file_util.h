@@ -27,8 +27,17 @@ int file_mkdir_all(const struct disk *d, const char *path, uint32_t mode, struct
 int file_write_atomic(const struct disk *d, const char *path, struct bytes content, uint32_t mode,
                       struct errmsg *em);
 
+/* Returns TMPDIR, or `fallback` if that is unset or empty. */
+const char *file_temp_dir(const char *fallback);
+
 /* Gives `*fd`, a new file in `dir` that has no name and mode 0600, open for reading and writing. */
 int file_open_nameless(const char *dir, int *fd, struct errmsg *em);
+
+/* Reads `len` bytes of a file from `offset`; `*got` is less only at its end. Errors: E_IO, ... */
+int file_read_at(int fd, uint64_t offset, void *data, size_t len, size_t *got);
+
+/* Writes all of `data` to a file at `offset`. Errors: E_NOSPACE, E_IO, ... */
+int file_write_at(int fd, uint64_t offset, struct bytes data);
 
 /* As read() and write(), but a signal does not interrupt them, and a failure is an E_ code. */
 ssize_t file_read_some(int fd, void *data, size_t len);

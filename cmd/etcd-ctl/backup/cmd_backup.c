@@ -182,7 +182,6 @@ static int claim(struct backup_run *b, char real[PATH_MAX], struct disk_file **l
                  struct errmsg *em)
 {
     const struct disk *d = b->dir.disk;
-    const char *temp = getenv("TMPDIR");
     struct wal_path parent;
     if (backup_dir_is_member(&b->dir))
         return CLI_INVALID(em, "%s is a data directory; name another one for the backups",
@@ -194,7 +193,7 @@ static int claim(struct backup_run *b, char real[PATH_MAX], struct disk_file **l
     /* The parent need not be readable. */
     if (wal_fs_parent(real, &parent, NULL) == 0) (void)d->sync_dir(d->arg, parent.text);
     b->dir.path = real;
-    b->temp_dir = temp != NULL && *temp != '\0' ? temp : real;
+    b->temp_dir = file_temp_dir(real);
     return backup_lock(&b->dir, lock, em);
 }
 

@@ -2,14 +2,12 @@
  * records sort as their keys do. Values stay outside, since a merge holds a record of each run. */
 #include "sort.h"
 
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "../input.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
-#include "cli/spool.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -24,7 +22,8 @@ struct tail {
 
 struct offline_opts key_sort_opts(void)
 {
-    return (struct offline_opts){.disk = os_disk(), .alloc = &os_heap, .temp_dir = cli_temp_dir()};
+    return (struct offline_opts){
+        .disk = os_disk(), .alloc = &os_heap, .temp_dir = file_temp_dir("/tmp")};
 }
 
 void key_sort_init(struct key_sort *s)

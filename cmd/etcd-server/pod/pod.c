@@ -167,7 +167,7 @@ static int enable_auth(struct config *c, struct errmsg *em)
     if (access(c->root_password_file, R_OK) < 0)
         return wal_fs_fail(em, err_from_errno(errno), "open", c->root_password_file);
     (void)snprintf(endpoint.text, sizeof endpoint.text, "unix://%s/etcd-auth-%d.sock",
-                   getenv("TMPDIR") != NULL ? getenv("TMPDIR") : "/tmp", (int)getpid());
+                   file_temp_dir("/tmp"), (int)getpid());
     const pid_t member = fork_dependent(em);
     if (member == 0) return listen_privately(c, endpoint.text);
     const pid_t helper = member < 0 ? -1 : start_helper(c, ENABLES_AUTH, endpoint.text, em);

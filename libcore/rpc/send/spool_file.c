@@ -1,7 +1,6 @@
 /* A response in a temporary file; see spool_file.h. */
 #include "rpc/send/spool_file.h"
 
-#include <errno.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -52,10 +51,9 @@ static void work_write(struct rpc_job *job)
 static void work_read(struct rpc_job *job)
 {
     struct rpc_spool_file *f = file_of(job);
-    const ssize_t n = pread(f->fd, f->buffer, sizeof f->buffer, (off_t)f->read_bytes);
-    if (n == 0 || (n < 0 && errno != EINTR)) f->error = E_IO;
-    f->at = 0;
-    f->len = n < 0 ? 0 : (size_t)n;
+    f->at = f->len = 0;
+    if (file_read_at(f->fd, f->read_bytes, f->buffer, sizeof f->buffer, &f->len) < 0 || f->len == 0)
+        f->error = E_IO;
     f->read_bytes += f->len;
 }
 

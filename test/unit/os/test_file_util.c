@@ -153,6 +153,31 @@ static void an_atomic_write_that_fails_leaves_the_old_content(void **state)
     }
 }
 
+static void an_empty_tmpdir_counts_as_unset(void **state)
+{
+    assert_int_equal(setenv("TMPDIR", "/scratch", 1), 0);
+    assert_string_equal(file_temp_dir("/tmp"), "/scratch");
+    assert_int_equal(setenv("TMPDIR", "", 1), 0);
+    assert_string_equal(file_temp_dir("/tmp"), "/tmp");
+    assert_int_equal(unsetenv("TMPDIR"), 0);
+    assert_null(file_temp_dir(NULL));
+}
+
+static void a_read_at_an_offset_is_short_only_at_the_end(void **state)
+{
+    char data[8] = "";
+    size_t got = 0;
+    int fd = -1;
+    assert_int_equal(file_open_nameless(file_temp_dir("/tmp"), &fd, NULL), 0);
+    assert_int_equal(file_write_at(fd, 2, bytes_str("abc")), 0);
+    assert_int_equal(file_read_at(fd, 1, data, sizeof data, &got), 0);
+    assert_int_equal(got, 4);
+    assert_memory_equal(data, "\0abc", 4);
+    (void)close(fd);
+    assert_true(file_read_at(fd, 0, data, sizeof data, &got) < 0);
+    assert_true(file_write_at(fd, 0, bytes_str("x")) < 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -162,6 +187,8 @@ int main(void)
         cmocka_unit_test(folders_on_the_way_are_made),
         cmocka_unit_test(an_atomic_write_is_old_or_new_after_every_crash),
         cmocka_unit_test(an_atomic_write_that_fails_leaves_the_old_content),
+        cmocka_unit_test(a_read_at_an_offset_is_short_only_at_the_end),
+        cmocka_unit_test(an_empty_tmpdir_counts_as_unset),
     };
     return cmocka_run_group_tests_name("os/file_util", tests, NULL, NULL);
 }
