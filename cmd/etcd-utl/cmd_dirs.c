@@ -31,8 +31,8 @@ const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
      NULL},
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
      "the member's WAL directory; accepted and ignored, since no WAL is needed", NULL},
-    {"store-format", CLI_STRING, 0, DIRS(format), "auto",
-     "convert an LMDB store to format 1, 2 or 3; auto keeps the present format", "auto 1 2 3"},
+    {"store-format", CLI_STRING, 0, DIRS(format), NULL, "accepted for compatibility and ignored",
+     NULL},
     {"store-compression", CLI_STRING, 0, DIRS(compression), "auto",
      "compression of values: auto, zstd or none", "auto zstd none"},
     {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
@@ -112,11 +112,8 @@ static int defrag_how(const struct utl_dir_values *v, struct offline_defrag_how 
                       struct errmsg *em)
 {
     *out = (struct offline_defrag_how){.quota_bytes = v->quota_bytes, .dry_run = v->dry_run};
-    int rc = backend_format_parse("--store-format", cli_text(v->format), &out->encoding.format, em);
-    if (rc == 0) {
-        rc = backend_compression_parse("--store-compression", cli_text(v->compression),
-                                       &out->encoding.compression, em);
-    }
+    const int rc = backend_compression_parse("--store-compression", cli_text(v->compression),
+                                             &out->compression, em);
     return rc < 0 ? CLI_BAD_ARGS : CLI_OK;
 }
 
@@ -144,6 +141,7 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = defrag_how(v, &how, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
+    utl_warn_of_format(u, call);
     utl_begin_job(u, call);
     struct errmsg why = {{0}};
     int rc = offline_defrag(&u->tool.opts, cli_text(v->data_dir), how, &r, &why);
@@ -435,9 +433,8 @@ static int check_migrate(struct utl_dir_values *v, struct cli_call *call, etcd_v
     if (status == CLI_OK) status = offline_wrong_count(call, 0, em);
     if (status == CLI_OK && version) status = parse_version(v->target, target, em);
     if (status != CLI_OK || !storage) return status;
-    if (bytes_eq(v->storage, bytes_str("bbolt"))) return CLI_OK;
-    if (bytes_eq(v->storage, bytes_str("lmdb")))
-        return utl_new_encoding(&v->encoding, em) < 0 ? CLI_ERROR : CLI_OK;
+    if (bytes_eq(v->storage, bytes_str("bbolt")) || bytes_eq(v->storage, bytes_str("lmdb")))
+        return CLI_OK;
     return cli_fail(em, CLI_BAD_ARGS, "--to-storage must be bbolt or lmdb, not \"%s\"",
                     cli_text(v->storage));
 }
@@ -508,7 +505,6 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
     struct convert_dir_opts o = {.base = {.disk = &u->disk,
                                           .alloc = &os_heap,
                                           .parallel = &os_parallel,
-                                          .encoding = v->encoding,
                                           .progress = convert_progress,
                                           .arg = u},
                                  .dir = &d->paths,
@@ -544,6 +540,7 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     int status = check_migrate(&values, call, &m.target, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
+    if (m.to_lmdb) utl_warn_of_format(u, call);
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
     const bool plain = m.target == 0;

@@ -227,11 +227,8 @@ static void log_restored(struct utl *u, const struct offline_restore *r,
     const struct log *log = utl_log(u);
     if (log == NULL || r->dry_run) return;
     utl_progress_end(u);
-    if (!r->to_bbolt) {
-        LOG(log, LOG_INFO, "wrote an LMDB store; upstream's server needs --to-storage bbolt",
-            LOGF_UINT("store-format", r->encoding.format),
-            LOGF_STR("needs-release", backend_format_release(r->encoding.format)));
-    }
+    if (!r->to_bbolt)
+        LOG(log, LOG_INFO, "wrote an LMDB store; upstream's server needs --to-storage bbolt");
     for (size_t i = 0; i < r->cluster->count; i++)
         log_added(log, r->cluster, &r->cluster->members[i]);
     for (size_t i = 0; i < count; i++) {
@@ -427,8 +424,8 @@ static int restore(struct job *j, int64_t bump, struct errmsg *em)
                                   .wants_members = is_auto(v) &&
                                                    !utl_given(source->call, "initial-cluster"),
                                   .arg = j};
-    int rc = utl_new_encoding(&r->encoding, em);
-    if (rc == 0) rc = prepare(j, em);
+    utl_warn_of_format(u, source->call);
+    int rc = prepare(j, em);
     if (rc < 0) return rc;
     r->replay = v->replay.len > 0 ? &replay : NULL;
     rc = offline_restore(r, j->targets, j->count, em);

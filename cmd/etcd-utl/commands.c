@@ -36,8 +36,7 @@ static const char RESTORE_DETAILS[] =
     "snapshot, and chooses a new cluster token, so that members with the old data cannot join.\n\n"
     "To restore a whole cluster, run this command once with --all, then `etcd-utl snapshot "
     "install` on each machine, start the members, and run `etcd-ctl snapshot confirm`.\n\n"
-    "The restored store needs etcd-server 0.6.0 or later. For 0.2.0 to 0.5.0, set "
-    "ETCD_STORE_FORMAT=2. For upstream's server, give --to-storage bbolt.\n\n"
+    "For upstream's server, give --to-storage bbolt.\n\n"
     "Examples:\n"
     "  etcd-utl snapshot restore backups --all --output-dir out --bump-revision auto\n"
     "  etcd-utl snapshot restore backup.db --replay /backup/wal --to-revision 4711";
@@ -167,8 +166,7 @@ static const char COMPACT_DETAILS[] =
 
 static const char MIGRATE_DETAILS[] =
     "Change the storage version (--target-version) or the storage engine (--to-storage) of a "
-    "stopped member. Upstream etcd needs bbolt; etcd-server uses lmdb. To change between the store "
-    "formats, use defrag --store-format. ETCD_STORE_FORMAT sets the format of a new lmdb store.\n\n"
+    "stopped member. Upstream etcd needs bbolt; etcd-server uses lmdb.\n\n"
     "To hand the member to upstream etcd 3.6, give both flags. This also lowers the cluster "
     "version, and requires a single-member cluster.\n\n"
     "Examples:\n"
@@ -183,7 +181,7 @@ static const struct cli_command COMMANDS[] = {
      .brief = "Defragment the store of a stopped member",
      .details =
          "Defragment the store of a stopped member, returning its free space to the file system. "
-         "The command can also convert the store to another format or compression.\n\n"
+         "In an LMDB store, it also compresses every value again, and keeps the smaller form.\n\n"
          "Examples:\n"
          "  etcd-utl defrag --data-dir /var/lib/etcd/default",
      .group = DIRECTORIES,

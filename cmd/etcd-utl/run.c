@@ -8,23 +8,20 @@
 #include "os/interrupt.h"
 #include "utl.h"
 
-int utl_new_encoding(struct backend_encoding *out, struct errmsg *em)
-{
-    static const char NAME[] = "ETCD_STORE_FORMAT";
-    const char *text = getenv(NAME);
-    struct backend_encoding wanted = {.format = BACKEND_FORMAT_AUTO};
-    const bool is_set = text != NULL && text[0] != '\0';
-    const int rc = is_set ? backend_format_parse(NAME, text, &wanted.format, em) : 0;
-    if (rc == 0) *out = backend_encoding_after(0, wanted);
-    return rc;
-}
-
 bool utl_given(const struct cli_call *call, const char *name)
 {
     struct cli_flags f = call->flags;
     struct cli_table *t = NULL;
     const struct cli_flag *flag = cli_flags_named(&f, bytes_str(name), &t);
     return flag != NULL && cli_flag_changed(t, flag);
+}
+
+void utl_warn_of_format(struct utl *u, const struct cli_call *call)
+{
+    static const char WHY[] = "no longer has an effect; remove it";
+    if (utl_given(call, "store-format")) cli_printf(&u->err, "warning: --store-format %s\n", WHY);
+    if (getenv("ETCD_STORE_FORMAT") != NULL)
+        cli_printf(&u->err, "warning: ETCD_STORE_FORMAT %s\n", WHY);
 }
 
 void utl_begin(struct utl *u, const struct cli_call *call)

@@ -65,8 +65,8 @@ int utl_required(struct cli_call *call, const char *const *names, struct errmsg 
  * after the command's `own` ones in its place. Returns whether there is either. */
 bool utl_take_data_dir(struct cli_call *call, size_t own, struct bytes *dir);
 
-/* Gives the encoding of a new store, by ETCD_STORE_FORMAT as for the server. Errors: E_INVAL. */
-int utl_new_encoding(struct backend_encoding *out, struct errmsg *em);
+/* Warns of a leftover flag or variable with which earlier releases chose a store's format. */
+void utl_warn_of_format(struct utl *u, const struct cli_call *call);
 
 /* Prints `word` so that a shell reads it as one argument (restore_offer.c). */
 void utl_put_word(struct cli_out *out, const char *word);
@@ -127,8 +127,7 @@ extern const struct cli_flag utl_import_rows[UTL_IMPORT_ROWS];
 
 struct utl_dir_values {
     struct bytes data_dir, wal_dir, target, storage, format, compression;
-    struct offline_source source;     /* of snapshot save, compact and check */
-    struct backend_encoding encoding; /* of migrate, from the environment */
+    struct offline_source source; /* of snapshot save, compact and check */
     int64_t revision, quota_bytes;
     bool force, dry_run, skip_damaged;
 };

@@ -110,16 +110,11 @@ static int sync_copy(struct backend_defrag *d, struct errmsg *em)
     return rc < 0 ? failed(em, d->path, rc) : 0;
 }
 
-static struct backend_encoding encoding_for(const struct backend_lmdb *b, unsigned format)
-{
-    return (struct backend_encoding){format != 0 ? format : backend_lmdb_format(b), b->compression};
-}
-
-uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format)
+uint64_t backend_defrag_bytes(struct backend_lmdb *b)
 {
     struct backend_size size = {0};
     (void)backend__size(b, &size);
-    const bool expands = backend_encoding_expands(backend_lmdb_format(b), encoding_for(b, format));
+    const bool expands = backend_compression_expands(backend_lmdb_format(b), b->compression);
     return expands ? size.plain_bytes : size.in_use_bytes;
 }
 
@@ -422,8 +417,9 @@ int backend_defrag_begin(struct backend_lmdb *b, const struct backend_defrag_opt
     if (d == NULL) return E_NOMEM;
     d->b = b;
     if (o != NULL) d->opts = *o;
-    d->encoding = encoding_for(b, d->opts.format);
-    d->expected_bytes = backend_defrag_bytes(b, d->opts.format);
+    d->encoding.format = d->opts.converts ? BACKEND_FORMAT_MAX : backend_lmdb_format(b);
+    d->encoding.compression = b->compression;
+    d->expected_bytes = backend_defrag_bytes(b);
     choose_compression(d);
     row_tx_init(&d->tx, &b->alloc);
     /* Rows that change meanwhile are compressed again, and those that were dense must not grow. */

@@ -457,7 +457,8 @@ int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct
     b->written = (uint64_t)FIRST_PAGE * BUILD_PAGE_BYTES; /* the meta pages come last */
     buf_init(&b->last_key, alloc, SIZE_MAX);
     buf_init(&b->group, alloc, GROUP_BYTES_MAX);
-    row_writer_init(&b->writer, alloc, backend_encoding_after(0, encoding));
+    if (encoding.format == 0) encoding.format = BACKEND_FORMAT_MAX;
+    row_writer_init(&b->writer, alloc, encoding);
     row_reader_init(&b->reader, alloc);
     buf_init(&b->body, alloc, INT32_MAX);
     b->tally.format = b->writer.encoding.format;

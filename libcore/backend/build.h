@@ -22,7 +22,7 @@ struct row;
 struct row_head;
 struct tally;
 
-/* Starts. `file` is open for writing and empty. The format "auto" is that of a new store.
+/* Starts. `file` is open for writing and empty. Format 0 stands for BACKEND_FORMAT_MAX.
  *
  * Owner:   borrows all until backend_build_free(); gives `*out`. Thread: any one. Errors: E_NOMEM. */
 int backend_build_new(const struct alloc *alloc, const struct disk *disk, struct disk_file *file,

@@ -13,7 +13,7 @@
  * Memory: two caches of pages, and DEFRAG_PORTION_BYTES of changed pages; whatever the store has, and whatever is committed
  * meanwhile. Pages that are freed meanwhile cannot be used again until the end, so the old file grows by what is committed.
  *
- * Every row is verified as it is read and encoded again, so the copy may have another format or
+ * Every row is verified as it is read and encoded again, so the copy may have a newer format or
  * compression, and a damaged row ends the defragmentation instead of getting a new checksum.
  *
  * Until the rename every failure, and every crash, leaves the store as it was; a left-over copy is deleted at the next
@@ -40,15 +40,14 @@ struct backend_defrag_opts {
     /* Asked now and then in backend_defrag_step(); true ends it with E_INTR. Any thread. May be NULL. */
     bool (*stop)(void *arg);
     void *arg;
-    unsigned format; /* of the copy; 0: that of the store */
+    bool converts; /* the copy has BACKEND_FORMAT_MAX; otherwise the store's format */
     /* The member's own decision. Reads that it leaves in the old file do not make the next one
      * fail with E_BUSY, unless that is automatic too. */
     bool automatic;
 };
 
-/* Returns about how large a copy in `format` (0: that of the store) will be at most. Thread: the
- * writer's. */
-uint64_t backend_defrag_bytes(struct backend_lmdb *b, unsigned format);
+/* Returns about how large a copy will be at most. Thread: the writer's. */
+uint64_t backend_defrag_bytes(struct backend_lmdb *b);
 
 /* Holds the last committed state and makes the file for the copy, `<path>.tmp.defrag`.
  *

@@ -1,6 +1,5 @@
-/* The choice of how a store's rows are written: its format, whether values are compressed, and how
- * hard. The server and the tools read their settings with these functions, and "auto" is resolved
- * only here. doc/formats/lmdb.md describes the formats. Thread: any. */
+/* How a store's rows are written: its format, whether values are compressed, and how hard.
+ * doc/formats/lmdb.md describes the formats. Thread: any. */
 #ifndef BACKEND_ENCODING_H
 #define BACKEND_ENCODING_H
 
@@ -8,8 +7,9 @@
 
 #include "base/errmsg.h"
 
-/* Format 1 has plain rows, 2 adds checksums and zstd, and 3 adds LZ4 and the dictionary. */
-enum { BACKEND_FORMAT_AUTO = 0, BACKEND_FORMAT_MAX = 3 };
+/* Format 1 has plain rows, 2 adds checksums and zstd, and 3 adds LZ4 and the dictionary. Every new
+ * store has the last. The others are written only for a store that is not converted yet. */
+enum { BACKEND_FORMAT_MAX = 3 };
 
 enum backend_compression {
     BACKEND_COMPRESSION_AUTO, /* the codec follows from the format and the effort */
@@ -17,7 +17,6 @@ enum backend_compression {
     BACKEND_COMPRESSION_NONE
 };
 
-/* All zeros is "auto" for both. */
 struct backend_encoding {
     unsigned format;
     enum backend_compression compression;
@@ -29,22 +28,14 @@ enum backend_effort {
     BACKEND_DENSE  /* the least space */
 };
 
-/* Returns `wanted` with a definite format, for a store that replaces one of format `previous`.
- * That is 0 for a store that is new, restored, or converted from bbolt. */
-struct backend_encoding backend_encoding_after(unsigned previous, struct backend_encoding wanted);
-
 /* Returns true if values that shrink are compressed. */
 bool backend_encoding_compresses(struct backend_encoding e);
 
-/* Returns true if a copy in `to` lacks codecs that a store of format `from` may have used. It can
- * then take up to the uncompressed size; otherwise none of its rows is larger than in the store. */
-bool backend_encoding_expands(unsigned from, struct backend_encoding to);
+/* Returns true if a copy with `c` decompresses the rows of a store in `format`. It can then take up
+ * to the uncompressed size; otherwise none of its values is larger than in the store. */
+bool backend_compression_expands(unsigned format, enum backend_compression c);
 
-/* Returns the first release that opens `format`, in static storage. */
-const char *backend_format_release(unsigned format);
-
-/* Both parse the value of a setting, which `name` names in the message. Errors: E_INVAL. */
-int backend_format_parse(const char *name, const char *text, unsigned *out, struct errmsg *em);
+/* Parses the value of a setting, which `name` names in the message. Errors: E_INVAL. */
 int backend_compression_parse(const char *name, const char *text, enum backend_compression *out,
                               struct errmsg *em);
 

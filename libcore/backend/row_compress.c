@@ -226,7 +226,7 @@ bool row_effort_matters(struct backend_encoding e)
 
 int row_compress(struct row_writer *w, struct bytes middle)
 {
-    ASSERT(w->encoding.format != BACKEND_FORMAT_AUTO);
+    ASSERT(w->encoding.format != 0);
     w->codec = ROW_CODEC_NONE;
     buf_reset(&w->packed);
     if (!backend_encoding_compresses(w->encoding) || middle.len < ROW_COMPRESS_BYTES_MIN) return 0;
@@ -241,7 +241,7 @@ int row_compress(struct row_writer *w, struct bytes middle)
 
 unsigned row_kept_codecs(struct backend_encoding to)
 {
-    ASSERT(to.format != BACKEND_FORMAT_AUTO);
+    ASSERT(to.format != 0);
     if (!backend_encoding_compresses(to)) return 0;
     return to.format == 2 ? 1U << ROW_CODEC_ZSTD : ~(1U << ROW_CODEC_NONE);
 }

@@ -17,8 +17,8 @@ enum {
 
 /* All that decides how a member compresses its rows. */
 struct row_stream_settings {
-    struct backend_encoding encoding; /* with a definite format */
-    uint64_t dense_bytes;             /* half the member's quota */
+    enum backend_compression compression;
+    uint64_t dense_bytes; /* half the member's quota */
 };
 
 /* --- the head --------------------------------------------------------------------------------- */

@@ -17,8 +17,8 @@ _Static_assert(CHECKSUM_AT + 4 == ROW_STREAM_FRAME_BYTES, "the key follows the c
 struct bytes row_stream_head(struct row_stream_settings sender, uint8_t out[ROW_STREAM_HEAD_BYTES])
 {
     memcpy(out, MARK, FORMAT_AT);
-    out[FORMAT_AT] = (uint8_t)sender.encoding.format;
-    out[COMPRESSION_AT] = (uint8_t)sender.encoding.compression;
+    out[FORMAT_AT] = ROW_STREAM_FORMAT;
+    out[COMPRESSION_AT] = (uint8_t)sender.compression;
     endian_store_le64(out + DENSE_AT, sender.dense_bytes);
     endian_store_le32(out + HEAD_SUM_AT, crc32c(bytes_of(out, HEAD_SUM_AT)));
     return bytes_of(out, ROW_STREAM_HEAD_BYTES);
@@ -33,8 +33,7 @@ bool row_stream_begins(struct bytes start)
 bool row_stream_suits(struct bytes start, struct row_stream_settings own)
 {
     return row_stream_begins(start) && start.data[FORMAT_AT] == ROW_STREAM_FORMAT &&
-           own.encoding.format == ROW_STREAM_FORMAT &&
-           start.data[COMPRESSION_AT] == own.encoding.compression &&
+           start.data[COMPRESSION_AT] == own.compression &&
            endian_load_le64(start.data + DENSE_AT) <= own.dense_bytes;
 }
 

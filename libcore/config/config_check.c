@@ -300,10 +300,8 @@ static int check_sandbox(const struct config *c, struct errmsg *em)
 
 static int check_store(const struct config *c, struct errmsg *em)
 {
-    struct backend_encoding e;
-    if (backend_format_parse("--store-format", c->store_format, &e.format, em) < 0 ||
-        backend_compression_parse("--store-compression", c->store_compression, &e.compression, em) <
-            0)
+    enum backend_compression ignored;
+    if (backend_compression_parse("--store-compression", c->store_compression, &ignored, em) < 0)
         return E_INVAL;
     if (c->scrub_interval < 0) {
         errmsg_set(em, "--scrub-interval is negative; use 0 to turn the scrubber off");

@@ -97,8 +97,7 @@ static const char *as_flag(enum config_kind kind, const char *value,
 static int set_text(struct reader *r, enum config_id id, const struct node *at, const char *value)
 {
     char text[FILE_NUMBER_BYTES_MAX];
-    /* A store's format is a number or "auto". */
-    value = as_flag(id == CONFIG_store_format ? CONFIG_UINT : config_flags()[id].kind, value, text);
+    value = as_flag(config_flags()[id].kind, value, text);
     int rc = config__set(r->c, id, value, CONFIG_FROM_FILE, r->em);
     if (rc == E_CONFIG) errmsg_prefix(r->em, "%s:%zu", r->path, at->line);
     return rc;
@@ -255,7 +254,8 @@ static bool is_section(const char *path)
 static int take_former(struct reader *r, const struct config_former *f, const struct node *value)
 {
     char text[FILE_NUMBER_BYTES_MAX];
-    if (value->kind != NODE_SCALAR) return refuse(r, value, f->name, "takes one value");
+    if (value->kind != NODE_SCALAR && f->id != CONFIG_COUNT)
+        return refuse(r, value, f->name, "takes one value");
     return config__former_note(r->c, f, as_flag(config__former_kind(f), value->text, text),
                                CONFIG_FROM_FILE, r->em);
 }

@@ -67,8 +67,8 @@ struct convert_copy convert__copy_of(struct convert_source *s, bool to_bbolt)
 {
     return (struct convert_copy){.from = s,
                                  .to_bbolt = to_bbolt,
-                                 .encoding = s->o->encoding,
-                                 .keeps_codecs = true,
+                                 .compression = s->o->compression,
+                                 .rows = CONVERT_ROWS_KEPT,
                                  .overlay = s->o->overlay,
                                  .overlay_count = s->o->overlay_count,
                                  .like = s->path,

@@ -45,8 +45,8 @@ struct convert_opts {
     const struct bbolt_overlay *overlay;
     size_t overlay_count;
     struct convert_intent intent;
-    struct backend_encoding encoding; /* of a new LMDB file */
-    uint64_t dense_bytes;             /* half the member's quota; 0: it is not known */
+    enum backend_compression compression; /* of a new LMDB file */
+    uint64_t dense_bytes;                 /* half the member's quota; 0: it is not known */
 };
 
 enum convert_kind {

@@ -17,7 +17,7 @@ int convert__replace_by_bbolt(const struct convert_opts *o, const char *path, co
  * from a dense store, and must fit the same quota. If that is not known, the default is assumed. */
 enum backend_effort convert__effort(const struct convert_opts *o, uint64_t source_bytes);
 
-/* Returns a copy of `s` with the overlay and the encoding of its options, and with its owner. */
+/* Returns a copy of `s` with the overlay and the compression of its options, and with its owner. */
 struct convert_copy convert__copy_of(struct convert_source *s, bool to_bbolt);
 
 struct convert__expected; /* convert/check.h */

@@ -155,9 +155,8 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
     const int rc = backend_build_new(o->alloc, o->disk, file, packs ? plain : encoding, &p->build);
     if (rc < 0) return rc;
     backend_build_set_effort(p->build, effort);
-    if (keeps_rows)
-        backend_build_set_retried(p->build,
-                                  row_retried_codecs(from->format, encoding, p->c->densely));
+    if (p->c->rows == CONVERT_ROWS_SMALLEST)
+        backend_build_set_retried(p->build, row_kept_codecs(encoding));
     return packs ? convert__packer_new(o->parallel, p->build, encoding, effort, &p->packer) : 0;
 }
 
@@ -171,7 +170,8 @@ static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errm
 static int fill(struct pusher *p, struct disk_file *file, struct backend_encoding encoding)
 {
     const struct convert_copy *c = p->c;
-    const unsigned kept = c->keeps_codecs && c->from->format >= 2 ? row_kept_codecs(encoding) : 0;
+    const bool fresh = c->rows == CONVERT_ROWS_FRESH || c->from->format < 2;
+    const unsigned kept = fresh ? 0 : row_kept_codecs(encoding);
     const struct convert_scan scan = {.row = push,
                                       .packed = push_packed,
                                       .kept_codecs = kept,
@@ -191,13 +191,20 @@ static int fill(struct pusher *p, struct disk_file *file, struct backend_encodin
     return rc;
 }
 
+static unsigned format_of_copy(const struct convert_copy *c)
+{
+    const unsigned from = c->from->format;
+    if (from == 0 || c->rows == CONVERT_ROWS_FRESH) return BACKEND_FORMAT_MAX;
+    return c->rows == CONVERT_ROWS_KEPT || from == 1 ? from : BACKEND_FORMAT_MAX;
+}
+
 int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        struct convert__expected *expected, struct convert_result *result,
                        struct convert__faults *why)
 {
     const struct convert_source *from = c->from;
     const struct disk *d = from->o->disk;
-    const struct backend_encoding encoding = backend_encoding_after(from->format, c->encoding);
+    const struct backend_encoding encoding = {format_of_copy(c), c->compression};
     const uint64_t bytes = from->format >= 2 ? from->plain_bytes : from->total_bytes;
     struct pusher p = {.c = c,
                        .expected = expected,

@@ -88,7 +88,8 @@ static int build_file(const struct convert_opts *o, const char *to, struct errms
     struct target target = {.o = o};
     int rc = o->disk->open(o->disk->arg, to, flags, FILE_MODE, &file);
     if (rc < 0) return wal_fs_fail(em, rc, "create", to);
-    rc = backend_build_new(o->alloc, o->disk, file, o->encoding, &target.build);
+    const struct backend_encoding encoding = {BACKEND_FORMAT_MAX, o->compression};
+    rc = backend_build_new(o->alloc, o->disk, file, encoding, &target.build);
     if (rc == 0) rc = fill(&target, next);
     if (rc == 0) rc = backend_build_end(target.build, &target.why);
     backend_build_free(target.build);
@@ -108,6 +109,6 @@ int convert_rows_to_lmdb(const struct convert_opts *o, const char *to, struct er
                          convert_piece_fn next)
 {
     struct convert_opts as_they_are = *o;
-    as_they_are.encoding = (struct backend_encoding){ROW_STREAM_FORMAT, BACKEND_COMPRESSION_NONE};
+    as_they_are.compression = BACKEND_COMPRESSION_NONE;
     return build_file(&as_they_are, to, em, next, fill_from_rows);
 }

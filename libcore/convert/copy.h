@@ -14,19 +14,28 @@ struct convert_digest {
     void (*end)(void *state, uint8_t *out); /* writes 32 bytes, and frees the state */
 };
 
+/* What an LMDB copy does with the rows of an LMDB source. Those of bbolt are always fresh. */
+enum convert_rows {
+    CONVERT_ROWS_FRESH, /* compresses their values into the newest format */
+    CONVERT_ROWS_KEPT,  /* keeps their codecs, and the source's format */
+    /* Compresses each again, and takes the smaller result, in the newest format. But format 1 is
+     * kept: only the member can compare its rows with its peers' before they get checksums. */
+    CONVERT_ROWS_SMALLEST
+};
+
 /* Everything is borrowed for the call. */
 struct convert_copy {
     struct convert_source *from;
     bool to_bbolt;                        /* otherwise to LMDB */
-    struct backend_encoding encoding;     /* LMDB only; "auto" follows the source's format */
-    bool densely;                         /* LMDB only; as for row_retried_codecs() */
-    bool keeps_codecs;                    /* LMDB only; otherwise every row is compressed again */
+    enum backend_compression compression; /* LMDB only */
+    bool densely;                         /* LMDB only; BACKEND_DENSE, whatever the size */
+    enum convert_rows rows;               /* LMDB only */
     uint64_t quota_bytes;                 /* LMDB only; unless 0, backend/quota.h applies */
     const struct convert_digest *trailer; /* bbolt only; NULL: none */
     const struct bbolt_overlay *overlay;  /* as in `struct bbolt_tables` */
     size_t overlay_count;
     bool (*is_revision)(struct bytes key); /* LMDB only; unless NULL, it validates those of `key` */
-    /* LMDB only, and not with `keeps_codecs`: borrows each row of the source. May be NULL. */
+    /* LMDB only, and with CONVERT_ROWS_FRESH: borrows each row of the source. May be NULL. */
     walk_row_fn observe;
     void *observe_arg;
     /* Rows of `key` that are left out: a bit for each of the first `drop_rows`. */

@@ -40,7 +40,7 @@ struct offline_opts {
     /* For offline_db_open_current(): */
     const char *wal_dir; /* NULL or "": member/wal of the data directory */
     bool store_only;     /* the WAL is not read */
-    bool keeps_kind;     /* a copy with the WAL's entries has the store's kind and format */
+    bool keeps_kind;     /* a copy with the WAL's entries has the store's kind */
     bool lists_members;  /* the caller prints or copies the rows of members */
     bool names_member;   /* the user has called the path a data directory */
     bool takes_newest;   /* of a directory of backups, even if an older backup is better */

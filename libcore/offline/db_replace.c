@@ -59,8 +59,7 @@ struct convert_copy offline__target_copy(const struct offline__target *t)
     const struct offline_db_info *info = offline_db_info(t->db);
     return (struct convert_copy){.from = offline_db_source(t->db),
                                  .to_bbolt = info->kind == OFFLINE_BBOLT,
-                                 .encoding = {.format = info->format},
-                                 .keeps_codecs = true,
+                                 .rows = CONVERT_ROWS_KEPT,
                                  .trailer = info->has_trailer ? &offline_snap_trailer : NULL};
 }
 

@@ -6,7 +6,7 @@
 #include "offline/db_file.h"
 
 struct offline_defrag_how {
-    struct backend_encoding encoding; /* a format other than "auto" converts our store */
+    enum backend_compression compression;
     /* The member's; negative: none. With 0 the default is assumed, but not enforced. */
     int64_t quota_bytes;
     bool dry_run;
@@ -17,11 +17,12 @@ struct offline_defrag_result {
 };
 
 /* Checks the store, writes db.tmp.defrag beside it, and renames that over it; at every moment the old file or the new one is there,
- * whole. With `dry_run` only the check. With a format, each LMDB INDEX.snap.db is converted too.
+ * whole. With `dry_run` only the check. The rows of our store are compressed again, as for
+ * CONVERT_ROWS_SMALLEST (convert/copy.h).
  *
  * Errors: E_NOENT (`stat DIR/member/snap/db: no such file or directory`); E_LOCKED a server runs on it; those of
- *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's, or is bbolt and
- *         a format is given; E_TOOBIG it would outgrow the quota;
+ *         offline_db_scan(); E_UNSUPPORTED it holds tables that are none of etcd's;
+ *         E_TOOBIG it would outgrow the quota;
  *         E_NOSPACE, E_IO, ...: it is as before. */
 int offline_defrag(const struct offline_opts *o, const char *data_dir,
                    struct offline_defrag_how how, struct offline_defrag_result *out,

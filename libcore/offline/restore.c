@@ -437,7 +437,6 @@ static int restore_from(const struct offline_restore *r, struct offline_db *db, 
     const struct config_cluster *c = r->cluster;
     struct convert_copy copy = {.from = offline_db_source(db),
                                 .to_bbolt = r->to_bbolt,
-                                .encoding = r->encoding,
                                 .is_revision = is_revision,
                                 .observe = offline_usable_row,
                                 .observe_arg = check,

@@ -59,7 +59,6 @@ struct offline_restore {
     bool mark_compacted;
     bool skip_hash_check;
     bool to_bbolt;                         /* write upstream's store */
-    struct backend_encoding encoding;      /* of ours */
     bool dry_run;                          /* look at everything, make nothing */
     struct offline_restore_replay *replay; /* may be NULL */
     /* Called once the targets are marked, for slow work that finds the snapshot. It may change

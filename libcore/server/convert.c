@@ -92,7 +92,7 @@ static int convert(struct server *s, bool fresh, struct errmsg *em)
                                           .parallel = &os_parallel,
                                           .progress = on_progress,
                                           .arg = &c,
-                                          .encoding = server__new_store_encoding(s),
+                                          .compression = server__store_compression(s),
                                           .dense_bytes = server__dense_bytes(s)},
                                  .dir = &s->dir};
     struct convert_result result = {.bytes = 0};
@@ -134,7 +134,7 @@ static int convert_received(void *arg, const char *from, const char *to, struct 
     struct server *s = arg;
     const struct convert_opts o = {.disk = s->disk,
                                    .alloc = s->alloc,
-                                   .encoding = server__store_encoding(s),
+                                   .compression = server__store_compression(s),
                                    .dense_bytes = server__dense_bytes(s)};
     enum convert_kind kind = CONVERT_OTHER;
     int rc = server__convert_check(s, from, em);

@@ -76,6 +76,11 @@ static bool unasked_ending(void *arg)
     return atomic_load(&s->phase) >= SERVER_DRAINING || ending(s);
 }
 
+static bool conversion_ending(void *arg)
+{
+    return unasked_ending(arg) || server__conversion_crowds_quota(arg);
+}
+
 /* Writers get a processor for most of the time. A step that has yielded the disk owes no pause for
  * that time. */
 static int step(struct server *s, struct store_item *item, const struct server_job *job)
@@ -145,21 +150,21 @@ static void set_defragmenting(struct server *s, bool on, bool asked)
 
 static void begin(struct server *s, struct store_item *item)
 {
-    unsigned format = atomic_load(&s->store.conversion.format);
-    item->converts = format != 0 && format != backend_lmdb_format(s->store.lmdb);
-    const bool unasked = item->converts || item->automatic;
-    const struct backend_defrag_opts o = {.stop = unasked ? unasked_ending : ending,
-                                          .arg = s,
-                                          .format = format,
-                                          .automatic = item->automatic};
+    item->converts = item->automatic && atomic_load(&s->store.conversion.allowed) &&
+                     backend_lmdb_format(s->store.lmdb) < BACKEND_FORMAT_MAX;
+    struct backend_defrag_opts o = {.stop = item->automatic ? unasked_ending : ending,
+                                    .arg = s,
+                                    .converts = item->converts,
+                                    .automatic = item->automatic};
+    if (item->converts) o.stop = conversion_ending;
     if (item->start_ns == 0) {
         item->start_ns = now_ns(s);
         LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
     }
     item->before_bytes = atomic_load(&s->store.db_bytes);
     /* Members do these at about the same time, and must not all report NOT_SERVING. */
-    set_defragmenting(s, true, !unasked);
-    item->rc = server__space_lend(s, backend_defrag_bytes(s->store.lmdb, format), &item->em);
+    set_defragmenting(s, true, !item->automatic);
+    item->rc = server__space_lend(s, backend_defrag_bytes(s->store.lmdb), &item->em);
     if (item->rc == 0) item->rc = backend_defrag_begin(s->store.lmdb, &o, &item->copy, &item->em);
     if (item->rc == 0) item->rc = 1;
 }

@@ -69,7 +69,7 @@ struct store_item {
     bool installs; /* put a received store in place and nothing else; see cluster/install.h */
     /* Copy the store into a new file and nothing else; see defragment.c. */
     bool defragments;
-    bool converts;               /* the copy has the other format */
+    bool converts;               /* the copy has a newer format */
     bool automatic;              /* no client has asked for it */
     struct backend_defrag *copy; /* NULL: not begun */
     int rc;                      /* how that went; 1: goes on */

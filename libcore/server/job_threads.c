@@ -81,6 +81,7 @@ int server__await(struct server *s, enum rpc_ask ask, struct rcbuf *entry, uint6
     struct awaited *a = server__need(s, sizeof *a);
     a->wait = (struct rpc_wait){.task = {.run = on_answer}, .ask = ask, .entry = entry};
     a->wait.waiter.request_id = request_id != 0 ? request_id : node_ids_next(&s->ids);
+    a->wait.waiter.gives_way = ask == RPC_ASK_DEFRAGMENT; /* no client has asked for it */
     latch_init(&a->answered);
     s->face.member.submit(s, &a->wait);
     while (!latch_wait_for(&a->answered, FATAL_POLL_NS)) {

@@ -107,7 +107,7 @@ static int open_and_load(struct server *s, const char *path, bool create, struct
                                            .tables = STORAGE_LOADED_TABLES,
                                            .brief = true,
                                            .trusts_values = l->trusts_values},
-                                  .encoding = server__store_encoding(s),
+                                  .encoding = {BACKEND_FORMAT_MAX, server__store_compression(s)},
                                   .damaged = server__store_damaged,
                                   .damaged_arg = t,
                                   .log = s->log};

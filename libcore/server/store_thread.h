@@ -14,12 +14,14 @@
 struct server;
 struct store_tables;
 
-/* The change of the store's format; see upkeep/store_format.c. */
+/* The conversion of a store with an older format; see upkeep/store_format.c. */
 struct store_conversion {
-    atomic_bool running;       /* its job thread, which has the next three meanwhile */
-    uint64_t due_ns, pause_ns; /* of the next try, and before the one after it */
-    bool lacks_space;          /* and that has been logged */
-    atomic_uint format;        /* that a defragmentation shall write; 0: the store's own */
+    atomic_bool running;            /* its job thread, which has the next four meanwhile */
+    uint64_t due_ns, pause_ns;      /* of the next try, and before the one after it */
+    bool lacks_space;               /* and that has been logged */
+    bool crowded;                   /* the last try has ended at `ceiling_bytes` */
+    atomic_bool allowed;            /* an automatic defragmentation shall convert */
+    _Atomic uint64_t ceiling_bytes; /* of the old file during the copy */
 };
 
 struct store_thread {
@@ -35,7 +37,6 @@ struct store_thread {
     _Atomic uint64_t db_bytes, db_in_use_bytes;
     _Atomic uint64_t plain_bytes; /* uncompressed: about the size of a backup */
     atomic_uint format;
-    unsigned noted_format; /* that the marker is known to agree with, or 0 */
     struct store_conversion conversion;
     /* Of a defragmentation, and of a conversion; see server__store_note_copy(). */
     _Atomic double refused_share[2];
@@ -69,8 +70,6 @@ void server__compact_unpause(void *arg);
 
 /* --- upkeep/store_format.c --- */
 
-/* Brings the marker of the store's format up to date (upkeep/store_format.h). Store thread. */
-void server__store_format_note(struct server *s);
 /* Starts a conversion if one is needed and due. Control loop, at each tick. */
 void server__store_format_tick(struct server *s);
 /* Counts and logs damage in `tables`, a struct store_tables, and tells the apply half. Any

@@ -24,7 +24,6 @@ enum snap_marker {
     SNAP_MARKER_OTHERS_DISK_ALARMS, /* server/upkeep/space.h */
     SNAP_MARKER_COMPACTION,         /* maintenance/compaction.h */
     SNAP_MARKER_SCRUB,              /* scrub/scrub.h */
-    SNAP_MARKER_FORMAT_3,           /* server/upkeep/store_format.h */
     SNAP_MARKER_LAST_START,         /* storage/force.h */
     SNAP_MARKERS
 };

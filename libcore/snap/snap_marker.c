@@ -37,8 +37,6 @@ static const struct {
     [SNAP_MARKER_OTHERS_DISK_ALARMS] = {"disk-alarm-of-others", DURABLE, SNAP_AT_CONVERSION},
     [SNAP_MARKER_COMPACTION] = {"auto-compaction", HINT, SNAP_AT_NEW_WAL | SNAP_AT_CONVERSION},
     [SNAP_MARKER_SCRUB] = {"scrub", HINT, 0},
-    /* The store has another format. */
-    [SNAP_MARKER_FORMAT_3] = {"store-format-3", HINT, SNAP_AT_CONVERSION},
     [SNAP_MARKER_LAST_START] = {"last-start", DURABLE, SNAP_AT_CONVERSION},
 };
 

@@ -458,11 +458,10 @@ static void check_quota(struct exam *x)
         double used = percent(p->status->dbsize, quota);
         if (used > fullest) fullest = used;
         if (quota > 0 && p->status->dbsizeuncompressed > quota) {
-            exam_find(
-                x, DOCTOR_WARNING, p,
-                "raise --quota-backend-bytes before you go back to upstream or to store format 1",
-                "its store takes %s uncompressed, more than the quota of %s",
-                size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
+            exam_find(x, DOCTOR_WARNING, p,
+                      "raise --quota-backend-bytes before you go back to upstream",
+                      "its store takes %s uncompressed, more than the quota of %s",
+                      size_of(p->status->dbsizeuncompressed).text, size_of(quota).text);
         }
         const bool exhausted = check_exhaustion(x, p, left.text);
         if (check_reserve(x, p, used) || exhausted || used < QUOTA_WARNING_PERCENT) continue;

@@ -115,7 +115,7 @@ size_t offline_dir_requests_after(const struct offline_dir *d, raft_index index)
 struct offline_catch_up {
     bool takes_all;  /* also the entries that are not known to be committed */
     bool skips_v2;   /* requests of the v2 API are left out, instead of being an error */
-    bool keeps_kind; /* the copy has the store's kind and format; otherwise it is LMDB */
+    bool keeps_kind; /* the copy has the store's kind; otherwise it is LMDB */
     bool corrects;   /* wrong rows of members are reason enough for a copy */
 };
 

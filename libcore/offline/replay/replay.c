@@ -332,13 +332,10 @@ static int copy_with_damage(struct offline_db *store, const char *path, struct e
 static int replay_copy(struct offline_db *store, struct replay p, const char *path,
                        struct offline__replayed *done)
 {
-    const unsigned format = offline_db_info(store)->format;
-    const struct convert_copy copy = {
-        .from = offline_db_source(store),
-        .overlay = p.r->overlay,
-        .overlay_count = p.r->overlay_count,
-        .keeps_codecs = true,
-        .encoding = {.format = p.r->keeps_kind ? format : BACKEND_FORMAT_AUTO}};
+    const struct convert_copy copy = {.from = offline_db_source(store),
+                                      .overlay = p.r->overlay,
+                                      .overlay_count = p.r->overlay_count,
+                                      .rows = CONVERT_ROWS_KEPT};
     int rc = p.kind == COPY_WITH_DAMAGE ? copy_with_damage(store, path, p.em)
                                         : convert_copy(&copy, path, NULL, p.em);
     rc = offline_db_outcome(store, rc, p.em);

@@ -22,7 +22,7 @@ struct offline__replay {
     int64_t to_revision; /* stop when the store has this revision; 0: no limit */
     raft_index to_index; /* stop after this entry; 0: no limit */
     bool compact;        /* run the compactions, so that a long replay stays as small as a member */
-    bool keeps_kind;     /* the result has the store's kind and format; otherwise it is LMDB */
+    bool keeps_kind;     /* the result has the store's kind; otherwise it is LMDB */
 };
 
 /* How far a replay came, also one that failed. */

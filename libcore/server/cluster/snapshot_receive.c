@@ -132,7 +132,7 @@ static int build_store(struct receiver *r)
                                    .paced = s->install.files.paced,
                                    .progress = on_converted,
                                    .arg = r,
-                                   .encoding = server__store_encoding(s),
+                                   .compression = server__store_compression(s),
                                    .dense_bytes = server__dense_bytes(s)};
     struct storage_incoming *files = &s->install.files;
     const bool rows = row_stream_begins(buf_bytes(&r->head));

@@ -68,7 +68,7 @@ static void report(void *arg, raft_id to, int rc)
 
 struct row_stream_settings server__row_settings(const struct server *s)
 {
-    return (struct row_stream_settings){server__store_encoding(s), server__dense_bytes(s)};
+    return (struct row_stream_settings){server__store_compression(s), server__dense_bytes(s)};
 }
 
 /* Asks before each transfer, since the member may have restarted as another program. */

@@ -1,83 +1,39 @@
-/* Brings the store to the format that --store-format names, while the member serves.
+/* Converts a store of an older format while the member serves.
  *
- * Format 2 gives every row a checksum, so damage from before must not be in the store by then: a
- * job thread first compares the member's hash with those of its peers. The conversion itself is a
- * defragmentation. A try that cannot go ahead is repeated, with growing pauses. One that the
- * quota has refused waits until the store has shrunk enough. */
+ * The rows of format 1 get checksums, so damage from before must not be in the store by then: a
+ * job thread first compares the member's hash with those of its peers. The conversion itself is an
+ * automatic defragmentation, and so gives way to a client's. Nobody has asked for it, so it must
+ * not cost a write either, by filling the disk or the quota. A try that cannot go ahead is
+ * repeated, with growing pauses. One that the quota has ended waits until the store has shrunk. */
 #include <inttypes.h>
 
 #include "base/err.h"
-#include "convert/convert.h"
 #include "node/node_repair.h"
 #include "server/role.h"
 #include "server/server_int.h"
 #include "server/upkeep/store_format.h"
-#include "snap/marker.h"
 
 #define SECOND_NS    UINT64_C(1000000000)
 #define PAUSE_NS_MAX (600 * SECOND_NS)
 #define SPACE_NS     (5 * SECOND_NS) /* between two checks for space, which cost nothing */
 
 /* The flags have been checked. */
-static struct backend_encoding wanted_encoding(const struct server *s)
+enum backend_compression server__store_compression(const struct server *s)
 {
-    struct backend_encoding e = {.format = BACKEND_FORMAT_AUTO};
-    (void)backend_format_parse("", s->config->store_format, &e.format, NULL);
-    (void)backend_compression_parse("", s->config->store_compression, &e.compression, NULL);
-    return e;
-}
-
-/* Returns the format of a store that is not open and may be lost, or 0 if the member has had no
- * store of ours. */
-static unsigned remembered_format(const struct server *s)
-{
-    enum convert_kind kind = CONVERT_OTHER;
-    bool has_run = true;
-    (void)wal_exists(&s->wal.opts, s->dir.wal, &has_run, NULL);
-    (void)convert_kind(s->disk, s->dir.db, &kind, NULL);
-    if (!has_run || kind == CONVERT_BBOLT) return 0;
-    return snap_marker_exists(s->disk, s->dir.member, SNAP_MARKER_FORMAT_3) ? 3 : 2;
-}
-
-struct backend_encoding server__store_encoding(const struct server *s)
-{
-    const unsigned format = atomic_load(&s->store.format);
-    return backend_encoding_after(format != 0 ? format : remembered_format(s), wanted_encoding(s));
-}
-
-struct backend_encoding server__new_store_encoding(const struct server *s)
-{
-    return backend_encoding_after(0, wanted_encoding(s));
-}
-
-/* After an error, the next commit tries again. */
-void server__store_format_note(struct server *s)
-{
-    ASSERT(server__has_role(ROLE_STORE));
-    const unsigned format = atomic_load(&s->store.format);
-    const enum snap_marker m = SNAP_MARKER_FORMAT_3;
-    int rc = 0;
-    if (format == s->store.noted_format) return;
-    if (format != 3) {
-        rc = snap_marker_remove(s->disk, s->dir.member, m, NULL);
-    } else if (!snap_marker_exists(s->disk, s->dir.member, m)) {
-        rc = snap_marker_write(s->disk, s->dir.member, m, BYTES_EMPTY, NULL);
-    }
-    if (rc == 0) s->store.noted_format = format;
+    enum backend_compression c = BACKEND_COMPRESSION_AUTO;
+    (void)backend_compression_parse("", s->config->store_compression, &c, NULL);
+    return c;
 }
 
 bool server__store_expands(const struct server *s)
 {
-    return atomic_load(&s->store.format) >= 2 &&
-           wanted_encoding(s).compression == BACKEND_COMPRESSION_NONE;
+    return backend_compression_expands(atomic_load(&s->store.format), server__store_compression(s));
 }
 
 /* Returns what a copy may take at most, as backend_defrag_bytes() does on the store thread. */
-static uint64_t copy_bytes_max(const struct server *s, bool converts)
+static uint64_t copy_bytes_max(const struct server *s)
 {
-    const bool expands = converts ? backend_encoding_expands(atomic_load(&s->store.format),
-                                                             server__store_encoding(s))
-                                  : server__store_expands(s);
+    const bool expands = server__store_expands(s);
     return atomic_load(expands ? &s->store.plain_bytes : &s->store.db_in_use_bytes);
 }
 
@@ -95,7 +51,7 @@ void server__store_note_copy(struct server *s, bool converts, uint64_t refused_b
 {
     ASSERT(server__has_role(ROLE_STORE));
     atomic_store(&s->store.refused_share[converts],
-                 (double)refused_bytes / (double)copy_bytes_max(s, converts));
+                 (double)refused_bytes / (double)copy_bytes_max(s));
 }
 
 bool server__store_outgrows_quota(const struct server *s, bool converts)
@@ -105,7 +61,7 @@ bool server__store_outgrows_quota(const struct server *s, bool converts)
     const struct backend_size now = {.total_bytes = atomic_load(&s->store.db_bytes),
                                      .in_use_bytes = atomic_load(&s->store.db_in_use_bytes)};
     if (share == 0) return false;
-    const uint64_t rounded_up = (uint64_t)(share * (double)copy_bytes_max(s, converts)) + 1;
+    const uint64_t rounded_up = (uint64_t)(share * (double)copy_bytes_max(s)) + 1;
     return backend_quota_check(&quota, now, rounded_up, NULL) < 0;
 }
 
@@ -192,22 +148,50 @@ static int compare_with_peers(struct server *s, struct errmsg *em)
     return E_AGAIN;
 }
 
+/* Pages that are freed during the copy cannot be used again, so the old file grows where it
+ * otherwise would not. It may take half of what is left before further writes are refused. */
+static uint64_t ceiling_bytes(const struct server *s)
+{
+    const struct backend_quota q = server__store_quota(s);
+    const uint64_t now = atomic_load(&s->store.db_bytes);
+    if (q.in_use || now >= q.bytes) return UINT64_MAX;
+    const uint64_t limit = now < q.bytes - q.reserve_bytes ? q.bytes - q.reserve_bytes : q.bytes;
+    return now + (limit - now) / 2;
+}
+
+bool server__conversion_crowds_quota(const struct server *s)
+{
+    return atomic_load(&s->store.db_bytes) > atomic_load(&s->store.conversion.ceiling_bytes);
+}
+
+static int copy_store(struct server *s, struct errmsg *em)
+{
+    struct store_conversion *c = &s->store.conversion;
+    LOG(s->log, LOG_INFO, "converting the store's format", LOGF_UINT("format", BACKEND_FORMAT_MAX));
+    atomic_store(&c->ceiling_bytes, ceiling_bytes(s));
+    atomic_store(&c->allowed, true);
+    const int rc = server__await(s, RPC_ASK_DEFRAGMENT, NULL, 0);
+    atomic_store(&c->allowed, false);
+    c->crowded = rc < 0 && server__conversion_crowds_quota(s);
+    if (c->crowded) {
+        errmsg_set(em, "the writes during the copy might fill the quota; raise "
+                       "--quota-backend-bytes, or compact and defragment the store");
+    } else if (rc < 0) {
+        errmsg_set(em, "the defragmentation failed: %s", err_text(rc));
+    }
+    return rc;
+}
+
 static void convert(void *arg)
 {
     struct server *s = arg;
     struct store_conversion *c = &s->store.conversion;
-    const unsigned format = server__store_encoding(s).format;
     struct errmsg em = {""};
     int rc = atomic_load(&s->store.format) == 1 ? compare_with_peers(s, &em) : 0;
+    if (rc == 0) rc = copy_store(s, &em);
     if (rc == 0) {
-        LOG(s->log, LOG_INFO, "converting the store's format", LOGF_UINT("format", format));
-        atomic_store(&c->format, format);
-        rc = server__await(s, RPC_ASK_DEFRAGMENT, NULL, 0);
-        atomic_store(&c->format, 0);
-        if (rc < 0) errmsg_set(&em, "the defragmentation failed: %s", err_text(rc));
-    }
-    if (rc == 0) {
-        LOG(s->log, LOG_INFO, "converted the store's format", LOGF_UINT("format", format));
+        LOG(s->log, LOG_INFO, "converted the store's format",
+            LOGF_UINT("format", BACKEND_FORMAT_MAX));
     } else if (atomic_load(&s->phase) == SERVER_SERVING) {
         LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em.text),
             LOGF_DURATION("retry-interval", (int64_t)c->pause_ns));
@@ -222,7 +206,7 @@ static void convert(void *arg)
 static bool has_space(struct server *s)
 {
     struct store_conversion *c = &s->store.conversion;
-    const uint64_t needed = copy_bytes_max(s, true);
+    const uint64_t needed = copy_bytes_max(s);
     const bool fits = atomic_load(&s->space.room) > (int64_t)needed;
     if (!fits && !c->lacks_space) {
         struct errmsg em;
@@ -238,8 +222,9 @@ void server__store_format_tick(struct server *s)
     ASSERT(server__has_role(ROLE_CONTROL));
     struct store_conversion *c = &s->store.conversion;
     if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;
-    if (atomic_load(&s->store.format) == server__store_encoding(s).format) return;
+    if (atomic_load(&s->store.format) == BACKEND_FORMAT_MAX) return;
     if (server__store_is_damaged(s) || server__store_outgrows_quota(s, true)) return;
+    if (c->crowded && server__conversion_crowds_quota(s)) return;
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (now_ns < c->due_ns) return;
     c->due_ns = now_ns + SPACE_NS;

@@ -7,8 +7,8 @@
  * archiver still needs, and pulse.c tells the archiver how far the cluster has come.
  *
  * If the disk fills all the same, space.h refuses writes early enough that the accepted ones can be
- * stored, and keeps reserves with which the member can still free space. store_format.h rewrites
- * the store when its format is to change.
+ * stored, and keeps reserves with which the member can still free space. store_format.h converts
+ * a store that has an older format.
  *
  * Long jobs share the disk with the WAL, whose syncs every write waits for. pace.h puts them under
  * one budget for background I/O.

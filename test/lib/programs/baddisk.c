@@ -3,6 +3,7 @@
  *   slow-wal     each sync of a WAL segment takes 400 ms more
  *   hung-wal     syncs of WAL segments do not return
  *   hung-store   syncs of the store do not return
+ *   hung-copy    syncs of a defragmentation's copy do not return
  *   hung-read    reads of the store wait for the lock on this file
  *   hung-rename  rename() does not return
  *   bad-read     the scrubber's reads of the store fail
@@ -77,8 +78,10 @@ int fdatasync(int fildes)
 {
     bool wal = name_ends_with(fildes, ".wal");
     bool store = name_ends_with(fildes, "/db");
+    bool copy = name_ends_with(fildes, "/db.tmp.defrag");
     if (wal && is_set("slow-wal")) pause_ms(400);
-    while ((wal && is_set("hung-wal")) || (store && is_set("hung-store")))
+    while ((wal && is_set("hung-wal")) || (store && is_set("hung-store")) ||
+           (copy && is_set("hung-copy")))
         pause_ms(20);
     return (int)syscall(SYS_fdatasync, fildes);
 }

@@ -52,8 +52,8 @@ static void base_load(struct run *r)
     (void)fclose(f);
 }
 
-/* Of the store at the start, and of its copy. */
-static unsigned first_format = 3, copy_format = 3;
+/* Of the store at the start. */
+static unsigned first_format = 3;
 
 static struct run *run_new(void)
 {
@@ -87,8 +87,8 @@ static int defragment(struct run *r)
     struct backend_defrag *d = NULL;
     struct store *s = &r->store;
     bool must_end = false;
-    int rc = backend_defrag_begin(s->lmdb, &(struct backend_defrag_opts){.format = copy_format}, &d,
-                                  &s->em);
+    int rc =
+        backend_defrag_begin(s->lmdb, &(struct backend_defrag_opts){.converts = true}, &d, &s->em);
     if (rc < 0) return rc;
     commit(r);
     for (int round = 1; round == 1;) {
@@ -181,11 +181,8 @@ static void every_prefix_restarts(void **state)
 static void every_prefix_of_a_conversion_restarts(void **state)
 {
     size_t bad = 0;
-    for (first_format = 1; first_format <= 3; first_format++) {
-        copy_format = first_format == 2 ? 3 : 2;
+    for (first_format = 1; first_format < 3; first_format++)
         bad += try_cuts();
-    }
-    first_format = copy_format = 3;
     assert_int_equal(bad, 0);
 }
 

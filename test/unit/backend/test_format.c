@@ -229,14 +229,14 @@ static void noise_takes_about_as_much_as_in_format_1(void **state)
                         bytes_in_use(FORMAT_1, len, NOISE) * 105 / 100);
 }
 
-/* Defragments into `format`, with a commit between any two steps. */
-static void convert_under_load(struct store *s, struct model *m, unsigned format, uint64_t *next)
+/* Defragments, with a commit between any two steps. */
+static void convert_under_load(struct store *s, struct model *m, bool converts, uint64_t *next)
 {
     struct backend_defrag *d = NULL;
     struct prng p;
     bool must_end = false;
     prng_init(&p, *next);
-    const struct backend_defrag_opts o = {.format = format};
+    const struct backend_defrag_opts o = {.converts = converts};
     assert_int_equal(backend_defrag_begin(s->lmdb, &o, &d, &s->em), 0);
     int rc = 1;
     for (unsigned step = 0; rc == 1; step++) {
@@ -250,23 +250,21 @@ static void convert_under_load(struct store *s, struct model *m, unsigned format
     churn(s, m, &p, next);
 }
 
-static void a_defragmentation_changes_the_format_while_old_reads_go_on(void **state)
+/* Only the second of three defragmentations is a conversion. */
+static void convert_beside_old_reads(struct backend_encoding first)
 {
-    static const unsigned formats[] = {0, 2, 0, 3, 0, 2, 1, 3, 1};
     struct store s;
     struct model m = {0};
     uint64_t next = 1;
-    unsigned format = 1;
-    store_init_as(&s, FORMAT_1);
+    store_init_as(&s, first);
     s.encoding = FORMAT_3;
     store_reopen(&s);
-    for (size_t i = 0; i < sizeof formats / sizeof *formats; i++) {
+    for (unsigned i = 0; i < 3; i++) {
         struct model before;
         model_copy(&before, &m);
         struct backend_read *old = read_begin(&s);
-        convert_under_load(&s, &m, formats[i], &next);
-        if (formats[i] != 0) format = formats[i];
-        assert_int_equal(backend_lmdb_format(s.lmdb), format);
+        convert_under_load(&s, &m, i == 1, &next);
+        assert_int_equal(backend_lmdb_format(s.lmdb), i == 0 ? first.format : 3);
         assert_int_equal(scan_table(&s.face, old, &before, TABLE_KEY), 0);
         s.face.read_end(old);
         model_clear(&before);
@@ -274,6 +272,12 @@ static void a_defragmentation_changes_the_format_while_old_reads_go_on(void **st
     }
     model_clear(&m);
     store_deinit(&s);
+}
+
+static void a_defragmentation_changes_the_format_while_old_reads_go_on(void **state)
+{
+    convert_beside_old_reads(FORMAT_1);
+    convert_beside_old_reads(FORMAT_2);
 }
 
 static struct backend_size size_after_defragmenting(struct store *s, struct backend_encoding e)

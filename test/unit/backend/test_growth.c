@@ -52,9 +52,8 @@ static void a_conversion_keeps_the_rows_that_are_smaller_already(void **state)
         put_one(&s, TABLE_KEY, revision(key, rev, 0), key_value(rev, 12000, TEXT));
     s.lmdb->dense_bytes = UINT64_MAX;
     assert_int_equal(s.face.size(s.face.arg, &before), 0);
-    assert_int_equal(backend_defrag_bytes(s.lmdb, 3), before.in_use_bytes);
-    assert_int_equal(backend_defrag_bytes(s.lmdb, 1), before.plain_bytes);
-    const struct backend_defrag_opts o = {.format = 3};
+    assert_int_equal(backend_defrag_bytes(s.lmdb), before.in_use_bytes);
+    const struct backend_defrag_opts o = {.converts = true};
     assert_int_equal(backend_defrag_begin(s.lmdb, &o, &d, &s.em), 0);
     int rc = 1;
     while (rc == 1)

@@ -186,7 +186,7 @@ static void a_dense_row_written_during_a_defragmentation_does_not_grow(void **st
     s.lmdb->dense_bytes = 1;
     assert_int_equal(backend_defrag_begin(s.lmdb, NULL, &d, &s.em), 0);
     (void)put_row(&s, LONG_BYTES, TEXT);
-    const uint64_t before = backend_defrag_bytes(s.lmdb, 0);
+    const uint64_t before = backend_defrag_bytes(s.lmdb);
     int rc = 1;
     while (rc == 1) {
         rc = backend_defrag_step(d, 1, &s.em);
@@ -194,7 +194,7 @@ static void a_dense_row_written_during_a_defragmentation_does_not_grow(void **st
     }
     assert_int_equal(rc, 0);
     assert_int_equal(backend_defrag_swap(d, &must_end, &s.em), 0);
-    assert_in_range(backend_defrag_bytes(s.lmdb, 0), 1, before);
+    assert_in_range(backend_defrag_bytes(s.lmdb), 1, before);
     store_deinit(&s);
 }
 

@@ -191,7 +191,7 @@ static void a_file_takes_yamls_words_and_floats(void **state)
     (void)state;
     struct outcome o;
     parse_file(&o, "pre-vote: no\nstrict-reconfig-check: OFF\nunsafe-no-fsync: yes\n"
-                   "quota-backend-bytes: 2.147483648e+09\nmax-txn-ops: 1e2\nstore-format: 2.0\n");
+                   "quota-backend-bytes: 2.147483648e+09\nmax-txn-ops: 1e2\n");
     assert_string_equal(o.em.text, "");
     assert_int_equal(o.rc, 0);
     assert_false(o.c.pre_vote);
@@ -199,7 +199,6 @@ static void a_file_takes_yamls_words_and_floats(void **state)
     assert_true(o.c.unsafe_no_fsync);
     assert_int_equal(o.c.quota_backend_bytes, INT64_C(2147483648));
     assert_int_equal(o.c.max_txn_ops, 100);
-    assert_string_equal(o.c.store_format, "2");
     config_deinit(&o.c);
     const char *const odd[] = {"max-txn-ops: 1.5\n",  "max-txn-ops: 1e40\n", "max-txn-ops: .\n",
                                "max-txn-ops: -1e1\n", "max-txn-ops: 1e\n",   "pre-vote: yEs\n"};

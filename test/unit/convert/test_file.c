@@ -406,7 +406,8 @@ static void the_read_back_decompresses_every_row(void **state)
     world_init(&w);
     const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
     assert_int_equal(w.o.disk->open(w.o.disk->arg, "a", DISK_WRITE | DISK_CREATE, 0600, &file), 0);
-    assert_int_equal(backend_build_new(w.o.alloc, w.o.disk, file, w.o.encoding, &build), 0);
+    assert_int_equal(
+        backend_build_new(w.o.alloc, w.o.disk, file, (struct backend_encoding){0}, &build), 0);
     assert_int_equal(backend_build_put_packed(build, &row, &head, NULL), 0);
     assert_int_equal(backend_build_end(build, NULL), 0);
     backend_build_free(build);

@@ -9,7 +9,7 @@
 
 enum { VALUE_BYTES_MAX = 150000, FEW = 9, MANY = 1500, TAG_AT = 8, CHECKSUM_AT = 9 };
 
-static const struct row_stream_settings SETTINGS = {{3, BACKEND_COMPRESSION_AUTO}, 1 << 30};
+static const struct row_stream_settings SETTINGS = {BACKEND_COMPRESSION_AUTO, 1 << 30};
 
 struct transfer {
     struct world w; /* the receiver's */
@@ -102,7 +102,7 @@ static void open_sender(struct transfer *t, struct backend_encoding encoding, si
 
 static void begin(struct transfer *t, size_t rows)
 {
-    open_sender(t, SETTINGS.encoding, rows);
+    open_sender(t, (struct backend_encoding){3, SETTINGS.compression}, rows);
     assert_int_equal(send_with(t, &t->heap.alloc), 0);
 }
 
@@ -349,17 +349,14 @@ static void only_format_3_is_sent(void **state)
 
 static void only_equal_settings_and_no_smaller_quota_suit(void **state)
 {
-    static const struct row_stream_settings FORMAT_2 = {{2, BACKEND_COMPRESSION_AUTO}, 1 << 30};
-    static const struct row_stream_settings ZSTD = {{3, BACKEND_COMPRESSION_ZSTD}, 1 << 30};
-    static const struct row_stream_settings LARGER = {{3, BACKEND_COMPRESSION_AUTO}, UINT64_MAX};
+    static const struct row_stream_settings ZSTD = {BACKEND_COMPRESSION_ZSTD, 1 << 30};
+    static const struct row_stream_settings LARGER = {BACKEND_COMPRESSION_AUTO, UINT64_MAX};
     uint8_t raw[ROW_STREAM_HEAD_BYTES];
     assert_true(row_stream_suits(row_stream_head(SETTINGS, raw), SETTINGS));
     assert_true(row_stream_suits(row_stream_head(SETTINGS, raw), LARGER));
     assert_false(row_stream_suits(bytes_of(raw, sizeof raw - 1), SETTINGS));
     assert_false(row_stream_suits(row_stream_head(LARGER, raw), SETTINGS));
     assert_false(row_stream_suits(row_stream_head(SETTINGS, raw), ZSTD));
-    assert_false(row_stream_suits(row_stream_head(SETTINGS, raw), FORMAT_2));
-    assert_false(row_stream_suits(row_stream_head(FORMAT_2, raw), SETTINGS));
 }
 
 static void one_run(struct test_heap *heap, void *arg)

@@ -87,8 +87,7 @@ static void a_failed_write_leaves_a_whole_marker(void **state)
 
 static bool is_hint(enum snap_marker m)
 {
-    return m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB || m == SNAP_MARKER_FORMAT_3 ||
-           m == SNAP_MARKER_COMPACTION;
+    return m == SNAP_MARKER_LOG_FLOOR || m == SNAP_MARKER_SCRUB || m == SNAP_MARKER_COMPACTION;
 }
 
 static void only_hints_are_overwritten_on_a_full_disk(void **state)

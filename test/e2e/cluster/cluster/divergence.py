@@ -6,11 +6,13 @@ import subprocess
 import time
 import urllib.request
 
+from bad_disk import fault, with_shim
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, WITH_MAJORITY, Cluster,
                      upstream)
 from handover import go_on
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from recovery import LAX, damage_a_value, put_many
+from reformat import set_format
 
 BUMP = ("--bump-revision=1000000", "--mark-compacted")
 DIVERGED = "condition:diverged"
@@ -232,7 +234,7 @@ def changed_leader(folder, *flags, programs=None):
     """Until its rivals have an election timeout, only the changed member can lead."""
     cluster = Cluster(folder, LAX, *flags, programs=programs)
     changed = cluster[0]
-    changed.flags += ("--store-format=1", *QUICK_ELECTIONS)  # format 1 has no checksums
+    changed.flags += QUICK_ELECTIONS
     cluster.start()
     changed.insist("put", "a", "right-value")
     cluster.expect_equal_hashes()
@@ -312,7 +314,6 @@ def two_members_only_report(folder):
 
 def stores_of_every_kind_agree(folder):
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS)
-    cluster[1].flags += ("--store-format=1",)
     cluster[2].flags += ("--store-compression=none", "--compaction-batch-limit=1",
                          "--compaction-sleep-interval=1h")
     first = cluster.start()[0]
@@ -326,7 +327,9 @@ def stores_of_every_kind_agree(folder):
     expect_agreement(cluster)
     for member in cluster[:3]:
         member.stop()
-    expect_agreement(cluster.start())
+    set_format(cluster[1].data, 1)
+    with fault("hung-copy", with_shim(cluster[1])):  # so that it keeps that format
+        expect_agreement(cluster.start())
 
 
 def a_forced_cluster_keeps_its_lineage(folder):

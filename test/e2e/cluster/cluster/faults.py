@@ -66,8 +66,6 @@ class Run:
         stop(victim)
         if program == upstream() != victim.program:
             utl("migrate", "--data-dir", victim.data, "--to-storage", "bbolt")
-        elif program != victim.program == os.path.join(BIN, "etcd-server"):
-            utl("defrag", "--data-dir", victim.data, "--store-format=2")
         victim.program = program
         self.cluster.start()
 

@@ -20,6 +20,7 @@ from isolation import GO, RETRY, RST_STREAM
 from ports import free_port
 from process import gateway
 from raw import KV, Raw, fields, message, op_put, txn
+from reformat import change_unnoticed
 from sizes import size
 
 REFUSED_STREAM = 7
@@ -75,22 +76,23 @@ def outrun_its_wal(cluster):
     until(has_received_one, f"{behind} receives a snapshot")
 
 
-def restart_with_a_flipped_bit(cluster, *flags):
-    odd, part = cluster[0], os.urandom(8).hex()
-    for member in cluster.members:
-        member.flags += flags
+def restart_with_a_flipped_bit(cluster, unnoticed=False):
+    odd, part = cluster[0], os.urandom(8).hex().encode()
     cluster.start().make_leader(cluster[1])
-    odd.insist("put", "a", part)
+    odd.insist("put", "a", part.decode())
     odd.stop()
+    if unnoticed:
+        change_unnoticed(odd.data, part, b"x" + part[1:])
+        return
     with open(f"{odd.data}/member/snap/db", "r+b") as store:
-        content = store.read().replace(part.encode(), b"x" + part.encode()[1:])
+        content = store.read().replace(part, b"x" + part[1:])
         store.seek(0)
         store.write(content)
 
 
 @contextlib.contextmanager
 def diverged(cluster):
-    restart_with_a_flipped_bit(cluster, "--store-format=1")
+    restart_with_a_flipped_bit(cluster, unnoticed=True)
     cluster[0].spawn()
     until(lambda: "diverged" in reasons(cluster[0]), "it steps aside")
     yield

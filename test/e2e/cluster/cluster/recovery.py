@@ -10,6 +10,7 @@ import subprocess
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, WITH_MAJORITY, Cluster,
                      upstream)
 from harness import BIN, DEADLINE_S, expect, expect_in, tree, until
+from reformat import change_unnoticed
 
 LAX = "--strict-reconfig-check=false"  # the strict check refuses changes during the first 5 s
 
@@ -203,15 +204,11 @@ def force_new_cluster(folder):
 def damage_a_value(member):
     """Changes a stored value behind the member's back; it is left stopped."""
     member.stop()
-    with open(os.path.join(member.data, "member/snap/db"), "r+b") as store:
-        data = store.read()
-        expect(b"right-value" in data, True)
-        store.seek(0)
-        store.write(data.replace(b"right-value", b"wrong-value"))
+    change_unnoticed(member.data, b"right-value", b"wrong-value")
 
 
 def with_a_damaged_follower(folder, *flags):
-    cluster = Cluster(folder, LAX, "--store-format=1", *flags).start()  # it has no checksums
+    cluster = Cluster(folder, LAX, *flags).start()
     damaged = cluster.followers()[0]
     damaged.insist("put", "a", "right-value")
     cluster.expect_equal_hashes()

@@ -236,8 +236,8 @@ def store_damaged(cell):
 
 
 def diverged(cell):
-    cell.start(*() if IS_UPSTREAM else ["--store-format=1"])
-    restart_with_a_flipped_bit(cell.cluster)
+    cell.start()
+    restart_with_a_flipped_bit(cell.cluster, unnoticed=True)
     cell.member.spawn()
     cell.await_reason("diverged")
 

@@ -13,6 +13,7 @@ from disks import (MB, NO_SPACE, content, fill, fill_under, free_bytes, logged, 
 from harness import BIN, Member, expect, expect_in, until
 from manual import Page
 from raw import KV, Raw, message
+from reformat import set_format
 
 REFUSED = (8, NO_SPACE)
 
@@ -280,21 +281,21 @@ def a_conversion_of_the_format_waits_for_space(folder):
         return f"\netcd_mvcc_db_format {number}\n" in member.http("/metrics")[2]
 
     with volume(folder, "tmpfs", 150) as path:
-        member = member_on(folder, path, "--wal-dir", folder + "/wal", "--store-format=1").start()
+        member = member_on(folder, path, "--wal-dir", folder + "/wal").start()
         keys = [f"k{i:03}" for i in range(40)]
         with Raw(member.endpoint) as raw:
             for key in keys:
                 raw.put(key, value_of(key, 1000000))
         member.stop()
+        set_format(member.data, 2)
         filler = fill(path, 30 * MB)
-        member.flags = member.flags[:-1]
         member.start()
         line = until(lambda: logged(member, "the store keeps its format"), "a warning")[0]
         expect_in("free disk space", line["error"])
         member.ctl("put", "still", "serving")
-        expect(has_format(1), True)
+        expect(has_format(2), True)
         os.unlink(filler)
-        until(lambda: has_format(2), "a conversion")
+        until(lambda: has_format(3), "a conversion")
         expect_holds(member, keys, 1000000)
 
 

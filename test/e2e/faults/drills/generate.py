@@ -11,11 +11,17 @@ ENDINGS = {"stop": "start", "kill": "start", "unmount": "mount", "fill": "free"}
 CHANCES = {"rejoin": 0.5, "careful": 0.5, "scrub": 0.5, "lax": 0.4, "live": 0.3, "hasty": 0.15,
            "overwritten": 0.5, "no-pre-vote": 0.1, "periodic-check": 0.15, "killed": 0.15}
 USUAL_CHANCE = 0.25
-EARLIER = ("format1", "release", "upstream")
+EARLIER = ("release", "upstream")
+
+
+def draw_earlier(rng, lacking):
+    return rng.choice([option for option in EARLIER if option not in lacking])
 
 
 def draw_options(rng, verb, lacking):
-    if verb in ("copy", "rollback"):  # their options exclude each other
+    if verb == "rollback":
+        drawn = [draw_earlier(rng, lacking)]
+    elif verb == "copy":  # its options exclude each other
         drawn = [rng.choice(OPTIONS[verb])] if rng.random() < 0.6 else []
     else:
         drawn = [option for option in (*OPTIONS[verb], "hasty")
@@ -45,10 +51,11 @@ def generate(seed, lacking=()):
     """Returns the steps. `lacking` has the options whose programs are not available."""
     rng = random.Random(seed)
     names = list(NAMES[:rng.choice([1, 1, 2, 3, 3, 3, 3, 3, 4, 5])])
-    verbs = rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=rng.randint(2, 6))
+    weights = WEIGHTS if set(EARLIER) - set(lacking) else WEIGHTS | {"upgrade": 0, "rollback": 0}
+    verbs = rng.choices(list(weights), list(weights.values()), k=rng.randint(2, 6))
     options = draw_options(rng, "found", (*lacking, "hasty"))
     if "upgrade" in verbs:
-        options += (rng.choice([option for option in EARLIER if option not in lacking]),)
+        options += (draw_earlier(rng, lacking),)
     if {"mute", "stale"} & set(verbs) and "names" not in options:
         options += ("names",)
     steps, endings = [Step(rng.choice(["found", "found", "grow"]), tuple(names), options)], []

@@ -142,6 +142,6 @@ def damage(fleet, machines, options):
 
 
 def has_checksums(machine):
-    """Looks for the record of format 2 or 3 (doc/formats/lmdb.md)."""
+    """Looks for the record of format 3 (doc/formats/lmdb.md)."""
     content, _ = read_tree(f"{machine.data}/member/snap").get("db", (b"", 0))
-    return b"format\2\0\0\0" in content or b"format\3\0\0\0" in content
+    return b"format\3\0\0\0" in content

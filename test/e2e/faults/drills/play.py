@@ -112,8 +112,6 @@ def main(text, mode, patience_s):
     os.mkdir("volumes")
     volume.mount("-t", "tmpfs", "tmpfs", "volumes")
     steps = story.parse(text)
-    # As doc/upgrading.md advises for as long as a rollback must stay possible.
-    os.environ["ETCD_STORE_FORMAT"] = "2" if "release" in story.options_of(steps) else "auto"
     fleet = Fleet(steps[0].options, mode == "advised", float(patience_s))
     fleet.has_lessees = not aftermath.is_due(steps)  # expiries would disturb its comparisons
     if "names" in fleet.options:

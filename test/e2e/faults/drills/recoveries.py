@@ -108,7 +108,7 @@ def upgrade(fleet, machines, _options):
 
 
 def rollback(fleet, machines, options):
-    switch(fleet, machines, next((option for option in options if option != "hasty"), "format1"))
+    switch(fleet, machines, next((option for option in options if option != "hasty"), "current"))
 
 
 def end_rollbacks(fleet):

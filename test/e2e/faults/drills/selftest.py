@@ -95,7 +95,7 @@ def only_mishaps_allow_advice(_folder):
             "found a b c; stop a; add c d; remove b; fill c": False,
             "found a b c; restore a b c +token": False, "found a b c; restore a b": True,
             "found a b c; add d; restore a b c": True, "found a b c; restore a b c +live": True,
-            "found a b c; damage b": False, "found a b c +format1; damage b": True,
+            "found a b c; damage b": False, "found a b c +upstream; damage b": True,
             "found a b c +rejoin; wipe b": False, "found a b c; wipe b": True,
             "found a b c +rejoin; wipe a b": True, "found a +release; fill a": True}.items():
         expect(not judge.needs_no_advice(story.parse(text)), allowed, text)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 NAMES = "abcdef"
 SETUP = ("rejoin", "existing", "listed", "careful", "initial-check", "periodic-check", "snapshots",
          "compaction", "scrub", "wal-dir", "lax", "no-pre-vote", "tls", "auth", "names",
-         "format1", "release", "upstream")
+         "release", "upstream")
 # After a story with one of these, the cluster must pass go_on(), which knows no names.
 HANDED_OVER = {"upstream", "etcdutl"}
 OPTIONS = {

@@ -17,7 +17,6 @@ from volume import Volume
 FIRST_PORT = 12000  # below those of ports.py, which the aftermath uses
 FIRST_BACKOFF_S, LAST_BACKOFF_S = 0.3, 3
 STOP_LIMIT_S = 5
-TESTED = ("current", "format1")
 FLAGS = {
     "initial-check": ["--feature-gates=InitialCorruptCheck=true"],
     "periodic-check": ["--corrupt-check-time=2s"],
@@ -67,7 +66,7 @@ class Machine:
     @property
     def ours(self):
         """Whether it runs the program under test."""
-        return self.version in TESTED
+        return self.version == "current"
 
     def api(self, timeout_s=2):
         return Api(self.port, timeout_s, "tls" in self.options)
@@ -95,7 +94,6 @@ class Machine:
 
     def command(self):
         known = FLAGS if self.version == "upstream" else FLAGS | OUR_FLAGS
-        store_format = os.environ.get("ETCD_STORE_FORMAT", "auto")
         return [programs.server(self.version), *self.places(), *self.identity(),
                 f"--listen-client-urls={self.url}", f"--advertise-client-urls={self.url}",
                 f"--listen-peer-urls={self.listen_peer_url}",
@@ -103,8 +101,6 @@ class Machine:
                 "--heartbeat-interval=80", "--election-timeout=400",
                 *(flag for option in self.options for flag in known.get(option, [])),
                 *(access.server_flags() if "tls" in self.options else []),
-                *(["--store-format=1"] if self.version == "format1" else []),
-                *([f"--store-format={store_format}"] if self.version == "current" else []),
                 *(["--force-new-cluster"] if self.forced else [])]
 
     def convert_for_upstream(self):

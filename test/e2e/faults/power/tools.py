@@ -225,8 +225,7 @@ def imports_v2_keys(folder, kind):
 
 CASES = [(case, kind, *arguments) for case, *arguments in (
     *((changes_a_directory, f"utl {command}") for command in (
-        "defrag", "defrag --store-format=1", "defrag --store-format=2", "compact --rev=30",
-        "migrate --to-storage=bbolt",
+        "defrag", "compact --rev=30", "migrate --to-storage=bbolt",
         "migrate --to-storage=bbolt --target-version=3.6", "migrate --to-storage=lmdb")),
     *((replaces_a_file, command) for command in (
         "ctl snapshot save OUT --endpoints=SOURCE", "utl snapshot save OUT --data-dir=STOPPED",

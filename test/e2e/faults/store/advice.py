@@ -10,6 +10,7 @@ from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster
 from harness import Member, expect, expect_in, until
+from reformat import set_format
 from sample import db, flip, patch, read, tool, utl
 
 LAX = "--strict-reconfig-check=false"
@@ -141,7 +142,7 @@ def force_new_cluster_warns_at_each_start(folder):
 
 
 def check_accepts_a_revoked_lease(folder):
-    m = Member(folder, "--store-format=1").start()  # no checksum notices the change below
+    m = Member(folder).start()
     for key in ("deleted", "rewritten", "kept"):
         lease = m.ctl("lease", "grant", "100000").split()[1]
         m.ctl("put", f"--lease={lease}", key, "1")
@@ -154,6 +155,7 @@ def check_accepts_a_revoked_lease(folder):
     expect("refers to lease" in done.stdout + done.stderr, False, done.stdout)
     number = int(lease, 16)
     varint = bytes(number >> shift & 127 | 128 for shift in range(0, 28, 7))
+    set_format(m.data, 1)  # so that no checksum notices the change
     flip(db(m), b"\x30" + varint, 1)  # in the key's row, and not in the lease's
     done = tool("etcd-utl", "check", m.data)
     expect((done.stdout + done.stderr).count("refers to lease"), 1, done.stdout)

@@ -4,7 +4,7 @@ import json
 import os
 
 from harness import Member, expect, expect_in
-from sample import db, fill, format_of, get_all, metric, noise, put_all, text, tool, utl
+from sample import db, fill, get_all, metric, noise, put_all, text, tool, utl
 
 IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
 PLAIN = "etcd_mvcc_db_total_size_uncompressed_in_bytes"
@@ -115,37 +115,22 @@ def more_than_the_quota_is_stored_and_reported(folder):
     expect_in("--quota-backend-bytes", utl(*back, f"--quota-backend-bytes={QUOTA}").stderr)
 
 
-def an_offline_defragmentation_changes_the_encoding_when_asked(folder):
-    m = Member(folder, "--store-format=1").start()
+def an_offline_defragmentation_applies_the_compression(folder):
+    m = Member(folder).start()
     pairs = fill(m, 5)
     m.stop()
     sizes = []
-    for flags, number in (
-        ([], 1),
-        (["--store-format=2"], 2),
-        (["--store-compression=none"], 2),
-        (["--store-format=3"], 3),
-        ([], 3),
-        (["--store-format=2"], 2),
-        (["--store-format=1"], 1),
-    ):
+    for flags in (["--store-compression=none"], []):
         utl("defrag", f"--data-dir={m.data}", *flags)
-        expect(format_of(m), number, flags)
         sizes.append(os.path.getsize(db(m)))
-    assert sizes[1] < 0.7 * min(sizes[0], sizes[2]), sizes
-    utl("compact", m.data, "--rev=4")
-    expect(format_of(m), 1)
+    assert sizes[1] < 0.7 * sizes[0], sizes
     expect(get_all(m.start()), pairs)
 
 
-def wrong_values_of_the_flags_are_refused(folder):
-    for flag, choices in (
-        ("--store-format=4", "auto, 1, 2 or 3"),
-        ("--store-format=0", "auto, 1, 2 or 3"),
-        ("--store-compression=lz4", "auto, zstd or none"),
-    ):
-        expect_in(choices, Member(folder, flag).fails()[1])
-        expect_in(choices, tool("etcd-utl", "defrag", f"--data-dir={folder}", flag).stderr)
+def a_wrong_value_of_the_flag_is_refused(folder):
+    flag, choices = "--store-compression=lz4", "auto, zstd or none"
+    expect_in(choices, Member(folder, flag).fails()[1])
+    expect_in(choices, tool("etcd-utl", "defrag", f"--data-dir={folder}", flag).stderr)
 
 
 def register(tap):
@@ -154,7 +139,7 @@ def register(tap):
         a_store_of_one_value_is_backed_up_and_converted,
         a_compaction_has_the_same_hash,
         more_than_the_quota_is_stored_and_reported,
-        wrong_values_of_the_flags_are_refused,
-        an_offline_defragmentation_changes_the_encoding_when_asked,
+        a_wrong_value_of_the_flag_is_refused,
+        an_offline_defragmentation_applies_the_compression,
     ):
         tap.case("compression: " + case.__name__.replace("_", " "), case)

@@ -1,16 +1,17 @@
-"""The change of a store's format while its member serves, and earlier releases."""
+"""The conversion of an older store to format 3 while its member serves."""
 
+import contextlib
 import itertools
 import os
-import re
-import shutil
-import signal
 import subprocess
 
-from cluster import Cluster, upstream
+import lag
+from bad_disk import fault, with_shim
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release, upstream
 from disks import copy_tree, copy_without_ballast
 from handover import go_on
-from harness import Member, Skip, expect, expect_in, tree, until
+from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, until
+from reformat import set_format
 from sample import (
     FORMAT,
     db,
@@ -20,68 +21,123 @@ from sample import (
     get_all,
     metric,
     noise,
+    patch,
     put_all,
-    releases,
     text,
-    tool,
     utl,
     wait_for_format,
 )
-from workload import Workload
+from workload import CONTENDED, Workload
 
 KEEPS = "the store keeps its format for now"
+MB = 1 << 20
+SIZE = "etcd_mvcc_db_total_size_in_bytes"
+TICKS = "etcd_server_tick_late_seconds_count"
 
 
-def a_member_converts_both_ways(folder):
-    m = Member(folder, "--store-format=1").start()
-    pairs, hashed = fill(m), m.hash_kv()
-    m.ctl("defrag")
-    expect(metric(m, FORMAT), 1)
-    for number in (2, 3, 2, 1, 3, 1):
-        m.stop()
-        m.flags = (f"--store-format={number}",)
-        wait_for_format(m.start(), number)
-        expect((get_all(m), m.hash_kv()), (pairs, hashed))
-        pairs["/later"] = text(5000, number)
-        put_all(m, {"/later": pairs["/later"]})
-        hashed = m.hash_kv()
+def old_member(folder, number, *flags):
+    """Returns a stopped member whose store has that format, its pairs and its hash."""
+    m = Member(folder, *flags).start()
+    pairs, hashed = fill(m, 10), m.hash_kv()
     m.stop()
-    expect(format_of(m), 1)
+    set_format(m.data, number)
+    return m, pairs, hashed
+
+
+@contextlib.contextmanager
+def converting(*members):
+    """Starts the members, whose conversions do not end before the block does."""
+    with fault("hung-copy", *map(with_shim, members)):
+        for m in [m.spawn() for m in members]:
+            until(lambda m=m: os.path.exists(f"{db(m)}.tmp.defrag") and "ready to serve" in m.log(),
+                  "a member that serves and copies")
+        yield
+
+
+def await_ticks(member, count):
+    end = metric(member, TICKS) + count
+    until(lambda: metric(member, TICKS) >= end, f"{count} ticks", pause_s=0.1)
+
+
+def a_member_serves_while_it_converts(folder, number):
+    m, pairs, hashed = old_member(folder, number)
+    with converting(m):
+        expect((get_all(m), m.hash_kv()), (pairs, hashed))
+        pairs["/later"] = text(5000)
+        put_all(m, {"/later": pairs["/later"]})
+        m.ctl("del", "/text/1")
+        del pairs["/text/1"]
+        m.ctl("snapshot", "save", f"{folder}/backup.db")  # which commits the store
+        hashed = m.hash_kv()
+        expect(metric(m, FORMAT), number)
+    wait_for_format(m, 3)
+    expect((get_all(m), m.hash_kv()), (pairs, hashed))
+    m.stop()
+    expect(format_of(m), 3)
     utl("check", m.data)
 
 
-def the_way_back_does_not_exceed_the_quota(folder):
-    quota = f"--quota-backend-bytes={1 << 20}"
-    m = Member(folder, "--store-format=2").start()
-    put_all(m, {f"/pod/{n}": text(8000, n) for n in range(200)})
-    m.stop()
-    m.flags = (quota, "--store-format=1")
-    m.start()
-    until(lambda: KEEPS in m.log(), "a conversion that is given up")
-    expect_in("more than its quota", m.log())
-    expect(metric(m, FORMAT), 2)
-    m.ctl("put", "/still", "writable")
+def a_clients_defragmentation_goes_first(folder):
+    m, pairs, _ = old_member(folder, 2)
+    with converting(m):
+        client = subprocess.Popen([f"{BIN}/etcd-ctl", "--endpoints", m.endpoint, "defrag",
+                                   f"--command-timeout={DEADLINE_S}s"], stdout=subprocess.DEVNULL)
+        until(lambda: any(line.startswith("grpc_server_started_total") and "Defragment" in line
+                          and line.endswith(" 1") for line in m.http("/metrics")[2].splitlines()),
+              "the request")
+        await_ticks(m, 3)
+    expect(client.wait(DEADLINE_S), 0)
+    expect_in("has given way", m.log())
+    wait_for_format(m, 3)
+    expect(get_all(m), pairs)
 
 
-def the_way_back_converts_a_received_store(folder):
-    m = Member(folder).start()
-    fill(m)
-    m.stop()
-    received = shutil.copy(db(m), f"{m.data}/member/snap/{100:016x}.snap.db")
-    utl("defrag", "--store-format=1", f"--data-dir={m.data}")
-    expect(utl("export", received).stdout, utl("export", db(m)).stdout)
-    os.replace(received, db(m))
-    expect(format_of(m), 1)
+def it_ends_before_its_file_fills_the_quota(folder):
+    """It begins again once the file has shrunk."""
+    m, _, _ = old_member(folder, 2, f"--quota-backend-bytes={4 * MB}", "--auto-defrag=false")
+    with converting(m):
+        for n in range(5):
+            put_all(m, {"/hot": noise(MB // 2, n)})
+        until(lambda: metric(m, SIZE) > 2.5 * MB, "a commit")
+    until(lambda: "might fill the quota" in m.log(), "a conversion that is given up")
+    await_ticks(m, 20)  # in which it would have been tried again
+    expect((metric(m, FORMAT), m.log().count(KEEPS)), (2, 1))
+    revision = m.ctl("put", "/hot", "1", "-w", "fields").split('"Revision" : ')[1].split()[0]
+    m.ctl("compaction", "--physical", revision)
+    m.ctl("defrag")
+    wait_for_format(m, 3)
+
+
+def unconverted_members_send_a_snapshot_and_a_repair(folder):
+    cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS).start()
+    behind, others = cluster[0], cluster[1:]
+    pairs = fill(behind)
+    cluster.expect_equal_hashes()
+    for m, number in zip(cluster.members, (1, 2, 2), strict=True):
+        m.stop()
+        set_format(m.data, number)
+    with converting(*others):
+        lag.write(cluster.leader(among=others), SNAPSHOT_LAG)
+        behind.start()
+        until(lambda: "applied snapshot" in behind.log(), "a snapshot")
+        wait_for_format(behind, 3)
+        behind.stop()
+        patch(db(behind), 8192, bytes(os.path.getsize(db(behind)) - 8192))
+        behind.start()
+        until(lambda: behind.metric("etcd_server_store_repairs_total") == 1, "a repair")
+        expect([metric(m, FORMAT) for m in cluster.members], [3, 2, 2])
+    cluster.expect_equal_hashes()
+    expect({key: get_all(behind)[key] for key in pairs}, pairs)
 
 
 def upgraded_with_damage(folder, size):
-    cluster = Cluster(folder, "--store-format=1", size=size).start()
+    cluster = Cluster(folder, size=size).start()
     damaged = cluster.followers()[0]
     put_all(damaged, {"/noise": noise(3000)})
     cluster.expect_equal_hashes()
     for m in [damaged, *cluster.others(damaged)]:
         m.stop()
-        m.flags = ()
+        set_format(m.data, 1)
     flip(db(damaged), noise(3000)[100:116])
     for m in cluster.members:
         m.spawn()
@@ -91,7 +147,7 @@ def upgraded_with_damage(folder, size):
 def old_damage_steps_aside_unconverted(folder):
     cluster, damaged = upgraded_with_damage(folder, 3)
     for m in cluster.others(damaged):
-        wait_for_format(m.wait_ready(), 2)
+        wait_for_format(m.wait_ready(), 3)
     until(lambda: '"reason":"diverged"' in damaged.log(), "the damaged member steps aside")
     expect(metric(damaged, FORMAT), 1)
 
@@ -101,16 +157,21 @@ def old_damage_gets_no_checksum(folder):
     _, damaged = upgraded_with_damage(folder, 2)
     until(lambda: "hash differs from that of others" in damaged.log(), "a refusal")
     damaged.ctl("defrag")
+    damaged.insist("put", "still", "writable")
     expect(metric(damaged, FORMAT), 1)
+    damaged.stop()
+    utl("defrag", damaged.data)
+    expect(format_of(damaged), 1)
 
 
-def a_kill_at_any_step_loses_nothing(folder, old, new):
+def a_kill_at_any_step_loses_nothing(folder, number):
     if subprocess.run(["strace", "-o", "/dev/null", "true"], check=False).returncode != 0:
         raise Skip("strace may not trace")
-    m = Member(folder, f"--store-format={old}").start()
+    m = Member(folder).start()
     pairs, hashed = fill(m, 40), m.hash_kv()
     m.stop()
-    m.flags, saved, kills = (f"--store-format={new}",), f"{folder}/saved", 0
+    set_format(m.data, number)
+    saved, kills = f"{folder}/saved", 0
     copy_without_ballast(m.data, saved)
     paths = [f"-P{db(m)}.tmp.defrag", f"-P{db(m)}.tmp.defrag-lock", f"-P{m.data}/member/snap"]
     for call in (
@@ -141,7 +202,7 @@ def a_kill_at_any_step_loses_nothing(folder, old, new):
             m.kill()
             m.wrap = []
             expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), f"{call} {nth}")
-            wait_for_format(m, new)
+            wait_for_format(m, 3)
             expect((get_all(m), m.hash_kv()), (pairs, hashed), f"{call} {nth}")
             m.stop()
             kills += killed
@@ -171,96 +232,43 @@ def a_mixed_cluster_agrees_on_compressed_values(folder):
     go_on(cluster, upstream())
 
 
-# --- earlier releases ----------------------------------------------------------------------------
-
-
-def their_directories_open_whole(folder):
-    for n, (release, how) in enumerate(
-        itertools.product(releases(), (signal.SIGTERM, signal.SIGKILL))
-    ):
-        os.mkdir(f"{folder}/{n}")
-        m = Member(f"{folder}/{n}", program=f"{release}/etcd-server").start()
-        pairs, hashed = fill(m, 10), m.hash_kv()
-        users = m.ctl("user", "list", check=False).stdout
-        m.stop(how)
-        theirs, m.program = m.program, Member(folder).program
-        expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), release)
-        wait_for_format(m, 2)
-        m.stop(how)
-        expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), release)
-        expect(m.ctl("user", "list"), users)
-        m.stop()
-        utl("migrate", f"--data-dir={m.data}", "--to-storage=bbolt")
-        m.program = theirs
-        expect((get_all(m.start()), m.hash_kv()), (pairs, hashed), release)
-        m.stop()
-
-
-def they_refuse_a_later_format_and_change_nothing(folder, number):
-    m = Member(folder)
-    ours = m.program
-    for release, how in itertools.product(releases(number - 1), (signal.SIGTERM, signal.SIGKILL)):
-        shutil.rmtree(m.data, ignore_errors=True)
-        m.program, m.flags = ours, (f"--store-format={number}",)
-        fill(m.start())
-        m.stop(how)
-        before = tree(m.data)
-        m.program, m.flags = f"{release}/etcd-server", ()
-        refusal = "unknown table|names no table of ours|store format 3 is not supported"
-        assert re.search(refusal, m.fails()[1]), m.log()
-        expect(tree(m.data), before, release)
-        for command in (
-            ["defrag", f"--data-dir={m.data}"],
-            ["compact", m.data, "--rev=4"],
-            ["migrate", f"--data-dir={m.data}", "--to-storage=bbolt"],
-            ["export", m.data],
-        ):
-            expect(tool("etcd-utl", *command, programs=release).returncode > 0, True, command)
-            expect(tree(m.data), before, f"{release} {command}")
-
-
-def a_cluster_rolls_forward_and_back_under_load(folder):
-    theirs, ours = f"{releases()[-1]}/etcd-server", Member(folder).program
-    cluster = Cluster(folder, programs=[theirs] * 3).start()
+def a_cluster_of_0_7_0_rolls_forward_and_back_under_load(folder):
+    """Its members have one format each, and keep that setting until they roll back."""
+    theirs, ours = release("0.7.0"), Member(folder).program
+    cluster = Cluster(folder, programs=[theirs] * 3)
+    for number, m in enumerate(cluster.members, 1):
+        m.env["ETCD_STORE_FORMAT"] = str(number)
+    key, value = f"{CONTENDED}compressed", "text" * 500  # formats 2 and 3 compress it
+    cluster.start().leader().insist("put", key, input=value)
     load = Workload(cluster)
-
-    def swap(m, program, *flags, offline=()):
-        load.wait_for_progress()
-        m.stop()
-        if offline:
-            utl(*offline, f"--data-dir={m.data}")
-        m.program, m.flags = program, flags
-        return m.spawn().wait_ready()
-
-    for m in cluster.members:
-        wait_for_format(swap(m, ours), 2)
-    swap(cluster[0], theirs, offline=("migrate", "--to-storage=bbolt"))
-    swap(cluster[1], theirs, offline=("defrag", "--store-format=1"))
-    wait_for_format(swap(cluster[2], ours, "--store-format=1"), 1)
-    swap(cluster[2], theirs)
+    for program in (ours, theirs):
+        for m in cluster.members:
+            load.wait_for_progress()
+            m.stop()
+            m.program = program
+            if program == theirs:
+                del m.env["ETCD_STORE_FORMAT"]
+            wait_for_format(m.start(), 3)
+            expect(m.insist("get", key, "--print-value-only"), value + "\n")
     load.wait_for_progress()
     load.finish()
     cluster.expect_equal_hashes()
 
 
 def register(tap):
+    for number in (1, 2):
+        tap.case(f"conversion: a member serves while it converts format {number}",
+                 a_member_serves_while_it_converts, number)
+        tap.long_case(f"conversion: a kill at any step from format {number} loses nothing",
+                      a_kill_at_any_step_loses_nothing, number)
     for case in (
-        a_member_converts_both_ways,
-        the_way_back_does_not_exceed_the_quota,
-        the_way_back_converts_a_received_store,
+        a_clients_defragmentation_goes_first,
+        it_ends_before_its_file_fills_the_quota,
+        unconverted_members_send_a_snapshot_and_a_repair,
         old_damage_gets_no_checksum,
         old_damage_steps_aside_unconverted,
     ):
         tap.case("conversion: " + case.__name__.replace("_", " "), case)
     tap.long_case("upstream: a mixed cluster agrees", a_mixed_cluster_agrees_on_compressed_values)
-    for old, new in ((1, 2), (2, 3), (3, 2)):
-        tap.long_case(f"conversion: a kill at any step from format {old} to {new} loses nothing",
-                      a_kill_at_any_step_loses_nothing, old, new)
-    for number in (2, 3):
-        tap.long_case(f"releases: they refuse format {number} and change nothing",
-                      they_refuse_a_later_format_and_change_nothing, number)
-    for case in (
-        their_directories_open_whole,
-        a_cluster_rolls_forward_and_back_under_load,
-    ):
-        tap.long_case("releases: " + case.__name__.replace("_", " "), case)
+    tap.long_case("conversion: a cluster of 0.7.0 rolls forward and back under load",
+                  a_cluster_of_0_7_0_rolls_forward_and_back_under_load)

@@ -7,7 +7,7 @@ import struct
 import h2
 from harness import Member, expect, until
 from raw import Raw, all_of, kvs, message, one, op_range, txn
-from sample import get_all, metric, noise, put_all, releases, start_compressing, text
+from sample import get_all, metric, noise, put_all, start_compressing, text
 
 DECOMPRESSED = "etcd_mvcc_db_decompressed_bytes_total"
 ALL = (1, "/"), (2, "0")
@@ -151,24 +151,6 @@ def short_and_long_values_are_compressed_only_beyond_an_eighth_of_the_quota(fold
     expect_compressed("/short", "/medium", "/long")
 
 
-def version_0_2_0_and_we_read_each_others_long_values(folder):
-    old = {"/old": text(1000000)}
-    new = {f"/{size}": text(size, size) for size in (600, 5000, PART - 3, 1000000)}
-    theirs, ours = f"{releases(2)[0]}/etcd-server", Member(folder).program
-    m = Member(folder, program=theirs).start()
-    put_all(m, old)
-    m.stop()
-    m.program = ours
-    with decompressing(start_compressing(m), 50 * len(old["/old"])):
-        for responses in in_turn([h2.ask(m, "KV/Range", message(*ALL)) for _ in range(50)]):
-            assert values(responses[0]) == [old["/old"]]
-    put_all(m, new, "--batch=1")
-    hashed = m.hash_kv()
-    m.stop()
-    m.program = theirs
-    assert (get_all(m.start()), m.hash_kv()) == (old | new, hashed)
-
-
 def register(tap):
     for case in (
         concurrent_large_responses_decompress_each_row_once,
@@ -179,5 +161,3 @@ def register(tap):
         short_and_long_values_are_compressed_only_beyond_an_eighth_of_the_quota,
     ):
         tap.case("decoding: " + case.__name__.replace("_", " "), case)
-    tap.long_case("decoding: version 0.2.0 and we read each other's long values",
-                  version_0_2_0_and_we_read_each_others_long_values)

@@ -1,9 +1,4 @@
-"""Which format a store gets, and that what has fitted a quota still fits it in format 3.
-
-member-0.5.0.tar.xz is the data directory of a member of version 0.5.0 that has stored
-fixture_pairs() in each of its ways: uncompressed, and at both levels of zstd. The zeros at the end
-of its WAL are cut off.
-"""
+"""Every store gets format 3, and what has fitted a quota still fits it."""
 
 import base64
 import json
@@ -12,9 +7,10 @@ import random
 import shutil
 import subprocess
 
-import lag
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster
+from cluster import release
 from harness import BIN, Member, expect, expect_in, tree, until
+from reformat import set_format
+from released import unpack
 from sample import (
     FORMAT,
     db,
@@ -22,15 +18,12 @@ from sample import (
     get_all,
     metric,
     noise,
-    patch,
     put_all,
     read,
-    releases,
     start_compressing,
     text,
     tool,
     utl,
-    wait_for_format,
 )
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -39,29 +32,22 @@ PODS = {f"/pod/{n}": POD for n in range(400)}
 SIZE = "etcd_mvcc_db_total_size_in_bytes"
 
 
-def fixture_pairs(ways=("none", "fast", "dense")):
-    shapes = {"short": b"value", "pod": POD, "long": b"a long value " * 12000}
-    return {f"/{way}/{name}": value for way in ways for name, value in shapes.items()}
-
-
 def records(size, seed):
     numbers = random.Random(seed).choices(range(10**6), k=size // 50)
     return json.dumps([{"id": n, "name": f"user{n % 999}", "ready": n % 2 == 0}
                        for n in numbers]).encode()
 
 
-def utl_with(variable, *arguments, programs=BIN):
-    return subprocess.run([f"{programs}/etcd-utl", *arguments], capture_output=True, text=True,
-                          env={**os.environ, "ETCD_STORE_FORMAT": variable}, check=False)
-
-
-def restore(member, variable="", programs=BIN):
-    """Replaces the member's directory by its backup, and returns the tool's log output."""
+def restore(member):
+    """Replaces the member's directory by its backup."""
     shutil.rmtree(member.data)
-    done = utl_with(variable, "snapshot", "restore", f"{member.folder}/backup.db",
-                    f"--data-dir={member.data}", programs=programs)
-    expect(done.returncode, 0, done.stderr)
-    return done.stderr
+    utl("snapshot", "restore", f"{member.folder}/backup.db", f"--data-dir={member.data}")
+
+
+def size_in_format_2(member):
+    """Returns the size of a dense copy of the stopped member's store, which replaces it."""
+    set_format(member.data, 2)
+    return os.path.getsize(db(member))
 
 
 def backed_up(folder, pairs, *flags, **options):
@@ -81,78 +67,72 @@ def defragmented_size(member, *flags):
     return os.path.getsize(db(member))
 
 
-def new_restored_and_converted_stores_follow_the_variable(folder):
-    pairs = fixture_pairs()
-    for variable, number, release in (("", 3, "0.6.0"), ("2", 2, "0.2.0")):
+def a_leftover_choice_only_warns(folder, value):
+    def expect_warning(*arguments, count=1):
+        done = subprocess.run([f"{BIN}/etcd-utl", *arguments], capture_output=True, text=True,
+                              env={**os.environ, **variable}, check=False)
+        expect((done.returncode, done.stderr.count(warning), format_of(m)), (0, count, 3), done)
+
+    variable, warning = {"ETCD_STORE_FORMAT": value}, "no longer has an effect"
+    m = backed_up(folder, {"/pod": POD}, "--store-format", value, env=variable)
+    expect((format_of(m), m.log().count(warning)), (3, 2), m.log())
+    expect_warning("defrag", m.data, "--store-format", value, count=2)
+    shutil.rmtree(m.data)
+    expect_warning("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={m.data}")
+    utl("migrate", m.data, "--to-storage=bbolt")
+    expect_warning("migrate", m.data, "--to-storage=lmdb")
+    utl("migrate", m.data, "--to-storage=bbolt")
+    expect((get_all(m.start()), metric(m, FORMAT)), ({"/pod": POD}, 3), "converted at a start")
+
+
+def the_tools_keep_an_older_format_except_defrag_and_restore(folder):
+    """The last write is only in the WAL."""
+    for number, defragmented in ((1, 1), (2, 3)):
         os.mkdir(here := f"{folder}/{number}")
-        m = backed_up(here, pairs, env={"ETCD_STORE_FORMAT": variable})
-        expect(format_of(m), number, "new")
-        log = restore(m, variable)
-        expect((format_of(m), f'"{release}"' in log), (number, True), log)
-        utl("migrate", m.data, "--to-storage=bbolt")
-        expect(utl_with(variable, "migrate", m.data, "--to-storage=lmdb").returncode, 0)
-        expect(format_of(m), number, "migrated")
-        utl("migrate", m.data, "--to-storage=bbolt")
-        expect((get_all(m.start()), metric(m, FORMAT)), (pairs, number), "converted at a start")
-    done = utl_with("4", "snapshot", "restore", f"{here}/backup.db", f"--data-dir={folder}/never")
-    expect_in('ETCD_STORE_FORMAT="4" is not supported', done.stderr)
-    expect((done.returncode, os.path.exists(f"{folder}/never")), (1, False))
-
-
-def a_store_of_0_5_0_keeps_its_format_until_asked(folder):
-    m, pairs = Member(folder), fixture_pairs()
-    shutil.unpack_archive(f"{HERE}/member-0.5.0.tar.xz", m.data)
-    expect(get_all(m.start()), pairs)
-    m.ctl("defrag")
-    put_all(m, {"/new": POD})
-    m.kill()
-    utl("compact", m.data, "--rev=2")
-    utl("defrag", m.data)
-    expect((format_of(m), "converting" in m.log()), (2, False))
-    utl("defrag", m.data, "--store-format=3")
-    expect((get_all(m.start()), metric(m, FORMAT)), (pairs | {"/new": POD}, 3))
-
-
-def a_rebuild_from_the_wal_keeps_the_format(folder):
-    m = backed_up(folder, {"/pod": POD})
-    for number, offline in ((2, False), (3, False), (2, True)):
-        if offline:
-            utl("defrag", m.data, f"--store-format={number}")
-        else:
-            m.flags = (f"--store-format={number}",)
-            wait_for_format(m.start(), number)
+        m = backed_up(here, PODS)
+        m.flags = ("--backend-batch-interval=1h",)
+        put_all(m.start(), {"/new": POD})
+        m.kill()
+        set_format(m.data, number)
+        utl("snapshot", "restore", m.data, f"--data-dir={here}/restored")
+        utl("compact", m.data, "--rev=2")
+        expect(format_of(m), number)
+        utl("defrag", m.data)
+        expect(format_of(m), defragmented)
+        for data in (m.data, f"{here}/restored"):
+            m.data = data
+            expect(get_all(m.start()) == PODS | {"/new": POD}, True, m.data)
             m.stop()
-        m.flags = ()
-        os.unlink(db(m))
-        expect((get_all(m.start()), metric(m, FORMAT)), ({"/pod": POD}, number))
-        m.stop()
+        expect((format_of(m), "converting the store's" in m.log()), (3, False))
 
 
-def a_snapshot_and_a_repair_keep_the_format(folder, number, others):
-    """A restore leaves no WAL to rebuild a store from."""
-    backed_up(folder, {"/pod": POD})
-    cluster = Cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS)
-    for m, variable in zip(cluster.members, f"{number}{others}{others}", strict=True):
-        utl_with(variable, "snapshot", "restore", "--bump-revision=0", f"{folder}/backup.db",
-                 f"--data-dir={m.data}",
-                 f"--initial-cluster={cluster.initial_cluster()}", f"--name={m.name}",
-                 f"--initial-advertise-peer-urls={m.peer_url}").check_returncode()
-    m = cluster.start()[0]
-    m.stop()
-    leader = cluster.leader(among=cluster.others(m))
-    lag.write(leader, SNAPSHOT_LAG)
-    cluster.start()
-    until(lambda: "applied snapshot" in m.log(), "a snapshot")
-    m.await_ticks(3)  # any of which would start a conversion
-    m.stop()
-    expect((format_of(m), "converting the store's" in m.log()), (number, False))
-    patch(db(m), 8192, bytes(os.path.getsize(db(m)) - 8192))
-    cluster.start()
-    until(lambda: m.metric("etcd_server_store_repairs_total") == 1, "a repair")
-    expect((get_all(m, "--consistency=s"), metric(m, FORMAT)), ({"/pod": POD}, number))
+def a_rebuild_from_the_wal_has_format_3(folder):
+    m = backed_up(folder, {"/pod": POD})
+    set_format(m.data, 2)
+    os.unlink(db(m))
+    expect((get_all(m.start()), metric(m, FORMAT)), ({"/pod": POD}, 3))
+    expect("converting the store's" in m.log(), False)
 
 
-def a_restore_is_no_larger_than_in_format_2(folder, programs=BIN):
+def an_offline_defragmentation_cures_an_oversized_store_of_0_6_0(folder):
+    unpack("0.6.0-oversized", folder)
+    m = Member(folder)
+    m.data = f"{folder}/data"
+    exported, before = utl("export", m.data).stdout, os.path.getsize(db(m))
+    utl("defrag", m.data)
+    after = os.path.getsize(db(m))
+    expect(utl("export", m.data).stdout == exported, True, "the values")
+    assert after <= size_in_format_2(m) < before, (before, after, os.path.getsize(db(m)))
+
+
+def an_offline_defragmentation_keeps_the_smaller_form_of_a_value(folder):
+    m = backed_up(folder, PODS)
+    dense = defragmented_size(m, "--store-compression=zstd")
+    utl("defrag", m.data)
+    assert os.path.getsize(db(m)) <= dense
+
+
+def a_restore_is_no_larger_than_in_format_2(folder):
     for name, most, make in (
         ("base64", 1.05, lambda size, n: base64.b64encode(noise(size, n))),
         ("json", 1.05, records),
@@ -163,8 +143,7 @@ def a_restore_is_no_larger_than_in_format_2(folder, programs=BIN):
         os.mkdir(here := f"{folder}/{name}")
         pairs = {f"/{n}": make(size, n) for n, size in enumerate([700, 4500] * 50 + [100000])}
         m = backed_up(here, pairs)
-        restore(m, "2", programs)
-        before = os.path.getsize(db(m))
+        before = size_in_format_2(m)
         restore(m)
         assert os.path.getsize(db(m)) <= most * before, (name, os.path.getsize(db(m)), before)
 
@@ -172,9 +151,9 @@ def a_restore_is_no_larger_than_in_format_2(folder, programs=BIN):
 def json_fills_a_quota_no_sooner_than_in_format_2(folder):
     """Below half the quota, where LZ4 is the first choice. A stop commits the store."""
     pairs, sizes = {f"/{n}": records(4500, n) for n in range(1000)}, []
-    for number in (2, 3):
-        os.mkdir(here := f"{folder}/{number}")
-        m = start_compressing(Member(here, f"--store-format={number}"))
+    for program, flags in ((release("0.7.0"), ["--store-format=2"]), (None, [])):
+        os.mkdir(here := f"{folder}/{len(sizes)}")
+        m = start_compressing(Member(here, *flags, program=program))
         m.stop()
         put_all(m.start(), pairs)
         m.stop()
@@ -227,8 +206,8 @@ def a_backup_of_a_nearly_full_store_restores_below_its_quota(folder):
 
 def a_conversion_beyond_the_quota_changes_nothing(folder):
     m = backed_up(folder, PODS)
-    quota = defragmented_size(m) * 6 // 5
-    m.flags, before = (f"--quota-backend-bytes={quota}", "--store-format=2"), tree(m.data)
+    quota = size_in_format_2(m) * 6 // 5
+    m.flags, before = (f"--quota-backend-bytes={quota}", "--store-compression=none"), tree(m.data)
     expect_in("does not check whether the result fits",
               tool("etcd-utl", "defrag", m.data, *m.flags, "--dry-run").stderr)
     done = tool("etcd-utl", "defrag", m.data, *m.flags)
@@ -237,44 +216,24 @@ def a_conversion_beyond_the_quota_changes_nothing(folder):
     m.start()
     until(lambda: "more than its quota" in m.log(), "a conversion that is given up")
     m.ctl("put", "still", "writable")
-    expect((metric(m, FORMAT), get_all(m) == PODS), (3, True))
-
-
-def earlier_releases_open_what_was_converted_back(folder):
-    m = backed_up(folder, fixture_pairs())
-    ours = m.program
-    for programs in releases(2):
-        for offline in (True, False):
-            utl("defrag", m.data, "--store-format=3")
-            if offline:
-                utl("defrag", m.data, "--store-format=2")
-            else:
-                m.program, m.flags = ours, ("--store-format=2",)
-                m.start()
-                until(lambda: metric(m, FORMAT) == 2, "format 2")
-                m.stop()
-            m.program = f"{programs}/etcd-server"
-            expect(get_all(m.start()), fixture_pairs(), programs)
-            m.stop()
+    expect((metric(m, FORMAT), get_all(m) == PODS), (2, True))
 
 
 def register(tap):
     for case in (
-        new_restored_and_converted_stores_follow_the_variable,
-        a_store_of_0_5_0_keeps_its_format_until_asked,
-        a_rebuild_from_the_wal_keeps_the_format,
+        the_tools_keep_an_older_format_except_defrag_and_restore,
+        a_rebuild_from_the_wal_has_format_3,
+        an_offline_defragmentation_cures_an_oversized_store_of_0_6_0,
+        an_offline_defragmentation_keeps_the_smaller_form_of_a_value,
         a_restore_is_no_larger_than_in_format_2,
-        json_fills_a_quota_no_sooner_than_in_format_2,
         a_restore_from_a_wal_or_a_directory_is_as_small,
         a_defragmentation_recompresses_above_half_the_quota,
         a_backup_of_a_nearly_full_store_restores_below_its_quota,
         a_conversion_beyond_the_quota_changes_nothing,
     ):
         tap.case("formats: " + case.__name__.replace("_", " "), case)
-    for number, others in ((2, 3), (3, 2)):
-        tap.case(f"formats: a snapshot and a repair keep format {number}",
-                 a_snapshot_and_a_repair_keep_the_format, number, others)
-    tap.long_case("formats: a restore is no larger than that of an earlier release",
-                  lambda folder: a_restore_is_no_larger_than_in_format_2(folder, releases(2)[-1]))
-    tap.long_case("formats: earlier releases open what was converted back",
-                  earlier_releases_open_what_was_converted_back)
+    for value in ("2", "nonsense"):
+        tap.case(f"formats: a leftover choice only warns ({value})", a_leftover_choice_only_warns,
+                 value)
+    tap.long_case("formats: json fills a quota no sooner than in format 2",
+                  json_fills_a_quota_no_sooner_than_in_format_2)

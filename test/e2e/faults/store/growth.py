@@ -7,13 +7,14 @@ import struct
 import zlib
 
 from automatic import DEFRAGS, IN_USE, QUICK, compact
+from conversion import await_ticks
 from disks import volume
-from formats import POD, PODS, backed_up, restore
+from formats import POD, PODS, backed_up, restore, size_in_format_2
 from harness import Member, expect, expect_in, until
 from raw import Raw, message, op_put
+from reformat import set_format
 from sample import db, get_all, metric, noise, put_all, text, wait_for_format
 
-TICKS = "etcd_server_tick_late_seconds_count"
 REFUSED = "is left as it is"
 
 
@@ -51,8 +52,7 @@ def numbers_take_no_more_than_in_format_2(folder):
         os.mkdir(here := f"{folder}/{name}")
         pairs = {f"/{n}": make(size, n) for n, size in enumerate([1500, 12000] * 15 + [80000])}
         m = backed_up(here, pairs)
-        restore(m, "2")
-        before = os.path.getsize(db(m))
+        before = size_in_format_2(m)
         restore(m)
         m.flags = (f"--quota-backend-bytes={before * 4 // 3}",)
         expect(get_all(m.start()) == pairs, True, name)
@@ -101,8 +101,7 @@ def a_start_goes_on_without_a_copy_that_would_stop_writes(folder):
 def refused_once(member):
     """Each of these would have been tried again within the ticks."""
     until(lambda: REFUSED in member.log(), "a refusal")
-    end = metric(member, TICKS) + 20
-    until(lambda: metric(member, TICKS) >= end, "twenty ticks", pause_s=0.1)
+    await_ticks(member, 20)
     expect(member.log().count(REFUSED), 1)
     member.ctl("put", "/still", "writable")
     member.ctl("del", "/text/", "--prefix")
@@ -118,21 +117,22 @@ def a_refused_automatic_copy_waits_until_the_store_has_shrunk(folder):
 
 def a_refused_conversion_waits_until_the_store_has_shrunk(folder):
     m = mostly_free(folder)
-    m.flags += ("--store-format=1", "--auto-defrag=false")
+    set_format(m.data, 2)
+    m.flags += ("--auto-defrag=false",)
     refused_once(m.start())
-    wait_for_format(m, 1)
+    wait_for_format(m, 3)
 
 
 def a_conversion_to_format_3_needs_no_space_for_the_plain_rows(folder):
     with volume(folder, "tmpfs", 150) as path:
-        m = Member(folder, f"--wal-dir={folder}/wal", "--store-format=2")
+        m = Member(folder, f"--wal-dir={folder}/wal")
         m.data = f"{path}/data"
         with Raw(m.start().endpoint) as raw:
             for batch in range(130):  # 175 MB
                 puts = [op_put(f"/{batch}/{n}", b"repeated " * 3000) for n in range(50)]
                 expect(raw.txn(success=puts).status, (0, ""))
         m.stop()
-        m.flags = (m.flags[0], "--store-format=3")
+        set_format(m.data, 2)
         wait_for_format(m.start(), 3)
         m.stop()
 

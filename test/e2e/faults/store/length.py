@@ -2,18 +2,19 @@
 
 import os
 
+from cluster import last_release
 from disks import status
 from harness import Member, expect
-from sample import db, fill, get_all, patch, read, releases, tool, utl
+from sample import db, fill, get_all, patch, read, tool, utl
 
 PAGE = 4096
 HOLE_MIN = 64 * PAGE
 LAST_PAGE_AT = 136  # in a meta page
 
 
-def filled(folder, *flags):
+def filled(folder):
     """Returns a member that has committed all its writes, and its pairs. A backup commits."""
-    member = Member(folder, "--scrub-interval=0", *flags).start()
+    member = Member(folder, "--scrub-interval=0").start()
     pairs = fill(member)
     member.ctl("snapshot", "save", f"{folder}/backup.db")
     return member, pairs
@@ -42,8 +43,9 @@ def a_stop_cuts_nothing_off_a_store_with_damaged_meta_pages(folder):
     expect(pairs["/noise/1"][:100] in read(db(member)), True, "the rows are still there")
 
 
-def a_release_opens_what_a_kill_has_left(folder, programs):
-    member, pairs = filled(folder, "--store-format=2")
+def the_last_release_opens_what_a_kill_has_left(folder):
+    programs = os.path.dirname(last_release())
+    member, pairs = filled(folder)
     member.kill()
     crashed, ours = os.path.getsize(db(member)), member.program
     expect(tool("etcd-utl", "check", member.data, programs=programs).returncode, 0)
@@ -59,15 +61,9 @@ def a_release_opens_what_a_kill_has_left(folder, programs):
     member.stop()
 
 
-def earlier_releases_open_what_a_kill_has_left(folder):
-    for number, programs in enumerate(releases(2)):
-        os.mkdir(f"{folder}/{number}")
-        a_release_opens_what_a_kill_has_left(f"{folder}/{number}", programs)
-
-
 def register(tap):
     for case in (the_hole_is_not_counted_and_a_stop_removes_it,
                  a_stop_cuts_nothing_off_a_store_with_damaged_meta_pages):
         tap.case("length: " + case.__name__.replace("_", " "), case)
-    tap.long_case("length: earlier releases open what a kill has left",
-                  earlier_releases_open_what_a_kill_has_left)
+    tap.long_case("length: the last release opens what a kill has left",
+                  the_last_release_opens_what_a_kill_has_left)

@@ -7,7 +7,7 @@ import random
 import re
 import subprocess
 
-from harness import BIN, DEADLINE_S, Skip, until
+from harness import BIN, DEADLINE_S, until
 
 FORMAT = "etcd_mvcc_db_format"
 
@@ -132,17 +132,3 @@ def utl(*arguments):
     done = tool("etcd-utl", *arguments)
     assert done.returncode == 0, f"etcd-utl {' '.join(arguments)}: {done.stderr}"
     return done
-
-
-def releases(store_format=1):
-    """Returns the directories of the earlier releases whose newest format that is, oldest first."""
-
-    def format_in(programs):
-        done = tool("etcd-server", "--help", programs=programs)
-        usage = " ".join((done.stdout + done.stderr).split())
-        return 3 if "format 3" in usage else 2 if "--store-format" in usage else 1
-
-    found = [r for r in os.environ.get("RELEASES", "").split() if format_in(r) == store_format]
-    if not found:
-        raise Skip(f"RELEASES names no earlier release with store format {store_format}")
-    return found

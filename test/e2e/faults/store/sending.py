@@ -194,7 +194,7 @@ def register(tap: Tap) -> None:
         a_sender_learns_of_a_value_that_does_not_decompress,
     ):
         tap.long_case(name(case), case)
-    for flag in ("--store-format=2", "--store-compression=none", "--quota-backend-bytes=99000000"):
+    for flag in ("--store-compression=none", "--quota-backend-bytes=99000000"):
         tap.long_case(f"{name(other_settings_get_bbolt)} ({flag})", other_settings_get_bbolt, flag)
     for program in (upstream, release_0_7):
         for sends, role in enumerate(("receives", "sends")):

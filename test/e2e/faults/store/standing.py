@@ -7,20 +7,21 @@ from cluster import QUICK_ELECTIONS, Cluster
 from disks import NO_SPACE
 from harness import Member, expect, expect_in, until
 from ports import free_port
-from sample import db, flip, utl
+from reformat import change_unnoticed
+from sample import utl
 
 CHECKS = ("--feature-gates=InitialCorruptCheck=true", "--corrupt-check-time=200ms")
 CHECKED = "finished peer corruption check"
 
 
 def with_a_diverged_member(folder):
-    """Returns a cluster and its member that has other data. Format 1 lets the change pass."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS, "--store-format=1").start()
+    """Returns a cluster and its member that has other data."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
     odd = cluster[2]
     odd.insist("put", "a", "the-right-value")
     assert all(m.id for m in cluster.members)
     odd.stop()
-    flip(db(odd), b"the-right-value")
+    change_unnoticed(odd.data, b"right-value", b"wrong-value")
     odd.spawn()
     until(pathlib.Path(odd.data, "member/diverged").exists, "the verdict")
     return cluster, odd

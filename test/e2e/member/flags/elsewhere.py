@@ -64,7 +64,6 @@ CASES = (
     ("store", "automatic: a large store shrinks and a clients defrag succeeds beside an old read",
      "auto-defrag"),
     ("store", "compression: every encoding gives the same responses", "store-compression"),
-    ("store", "conversion: a member converts both ways", "store-format"),
     ("store", "scrub: a pass ends although the member keeps restarting", "scrub-interval"),
 )
 

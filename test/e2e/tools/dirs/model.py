@@ -298,7 +298,7 @@ class Story:
         self.write("etcd-utl", "migrate", *words, also_refused="missing term information")
 
     def defrag(self):
-        how = self.rng.choice([(), ("--store-format=1",), ("--store-format=2",)])
+        how = self.rng.choice([(), ("--store-compression=none",), ("--store-compression=zstd",)])
         self.write("etcd-utl", "defrag", "--data-dir", self.member.data, *how)
 
     def repair(self):

@@ -31,7 +31,7 @@ def each_copy_of_a_store_is_checked(folder):
     member.stop()
     data = member.data
     for storage, other, writers in (
-        ("lmdb", "bbolt", [("defrag", "--store-format=1"), ("defrag", "--store-compression=none")]),
+        ("lmdb", "bbolt", [("defrag", "--store-compression=none")]),
         ("bbolt", "lmdb", [("migrate", "--target-version=3.6")]),
     ):
         utl("migrate", data, "--to-storage", storage)

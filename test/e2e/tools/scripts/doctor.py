@@ -16,6 +16,7 @@ from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
 from raw import message, varint
+from reformat import change_unnoticed
 from relay import Relay
 from tested import tested
 
@@ -75,22 +76,11 @@ def server(variable):
     return upstream(variable) if variable else None
 
 
-def change_the_value(member, variable):
-    if not variable:  # without checksums, only a comparison shows the damage
-        member.flags += ("--store-format=1",)
-        subprocess.run([os.path.join(BIN, "etcd-utl"), "defrag", "--store-format=1",
-                        f"--data-dir={member.data}"], check=True, capture_output=True)
-    with open(os.path.join(member.data, "member/snap/db"), "r+b") as store:
-        data = store.read()
-        store.seek(0)
-        store.write(data.replace(b"right-value", b"wrong-value"))
-
-
 def two_members_differ_without_a_majority(folder):
     cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
     cluster[1].insist("put", "a", "right-value")
     cluster[1].stop()
-    change_the_value(cluster[1], None)
+    change_unnoticed(cluster[1].data, b"right-value", b"wrong-value")
     cluster.start()
     expect_problems(cluster.endpoints, [f"broken {check} {member}" for member in cluster.members
                                         for check in ("history", "hashes")])
@@ -113,7 +103,7 @@ def members_and_their_data(folder, variable):
     expect_problems(first.endpoint, ["warning reachability m3"], waits=True,
                     saying="connection refused")
     third.initial_cluster = ",".join(f"{m.name}={m.peer_url}" for m in (first, second, third))
-    change_the_value(third, variable)
+    change_unnoticed(third.data, b"right-value", b"wrong-value")
     third.spawn()
     checks = ["hashes"] if variable else ["condition", "history"]
     expect_problems(first.endpoint, [f"broken {check} m3" for check in checks])
