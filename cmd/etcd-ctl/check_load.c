@@ -3,7 +3,6 @@
  * As with upstream's limiter what could not be sent in time is not made up for, beyond a few milliseconds that timers may be
  * late: a server that is too slow shows as a rate that is too low. A request's time counts from when it was sent. */
 #include <math.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -12,6 +11,7 @@
 #include "check.h"
 #include "cli/bar.h"
 #include "os/heap.h"
+#include "os/signal.h"
 #include "pb/wire.h"
 
 enum { KEY = 1, VALUE = 2, BODY_BYTES_MAX = INT32_MAX };
@@ -175,8 +175,7 @@ int check_run(struct ctl *ctl, struct client *c, const struct check_load *load,
               struct check_report *out, struct errmsg *em)
 {
     struct run run = {.c = c, .load = load, .report = out, .bar = cli_bar_for(&ctl->err)};
-    sigset_t block;
-    sigset_t before;
+    const sigset_t block = SIGNALS(SIGINT);
     const struct timespec none = {0};
     *out = (struct check_report){.good = 0};
     run.slots = arena_zero(&ctl->arena, load->clients * sizeof *run.slots);
@@ -185,12 +184,10 @@ int check_run(struct ctl *ctl, struct client *c, const struct check_load *load,
     buf_init(&run.key, &os_heap, BODY_BYTES_MAX);
     prng_init(&run.random, load->seed);
     /* The keys are to be deleted after an interrupt, too; a second one ends the program. */
-    (void)sigemptyset(&block);
-    (void)sigaddset(&block, SIGINT);
-    (void)sigprocmask(SIG_BLOCK, &block, &before);
+    const sigset_t before = signals_mask(SIG_BLOCK, block);
     drive(&run);
     if (out->interrupted) (void)sigtimedwait(&block, NULL, &none);
-    (void)sigprocmask(SIG_SETMASK, &before, NULL);
+    (void)signals_mask(SIG_SETMASK, before);
     if (out->good > 0) out->stddev_s = sqrt(run.squares / (double)out->good);
     buf_deinit(&run.body);
     buf_deinit(&run.key);

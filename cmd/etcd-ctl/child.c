@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <spawn.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -12,6 +11,7 @@
 
 #include "os/file_util.h"
 #include "os/heap.h"
+#include "os/signal.h"
 
 char **child_argv(struct arena *arena, const struct cli_words *words)
 {
@@ -58,10 +58,7 @@ static int arrange(const struct child_streams *s, posix_spawn_file_actions_t *ac
                    posix_spawnattr_t *attributes)
 {
     const int fds[] = {s->in, s->out, s->err};
-    sigset_t ignored;
-    (void)sigemptyset(&ignored);
-    (void)sigaddset(&ignored, SIGPIPE);
-    (void)sigaddset(&ignored, SIGXFSZ);
+    const sigset_t ignored = SIGNALS(SIGPIPE, SIGXFSZ);
     int flags = POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF;
     if (s->own_group) flags |= POSIX_SPAWN_SETPGROUP;
     int rc = posix_spawnattr_setsigdefault(attributes, &ignored);

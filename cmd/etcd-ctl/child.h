@@ -35,8 +35,6 @@ int child_open_data(struct bytes data);
 /* Waits for the end of a child, and returns its status of waitpid(). */
 int child_wait(pid_t pid);
 
-enum { CHILD_EXIT_SIGNAL_BASE = 128 /* plus its number is a shell's exit code for a signal */ };
-
 /* Describes a status of waitpid() as Go does: "exit status 7" or "signal: killed". */
 void child_describe_end(int status, struct errmsg *em);
 

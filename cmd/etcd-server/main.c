@@ -1,5 +1,4 @@
 /* etcd-server: one member. Parses its settings, runs, and turns the end into an exit status. */
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,6 +21,7 @@
 #include "os/heap.h"
 #include "os/log.h"
 #include "os/proc.h"
+#include "os/signal.h"
 #include "pod/pod.h"
 #include "print_line.h"
 #include "server/failpoint_http.h"
@@ -34,14 +34,10 @@ extern char **environ;
 /* Ends as the signal would have ended it; process 1 cannot, and exits with 0. */
 static int end_by_signal(int signum)
 {
-    sigset_t set;
     if (signum == 0 || getpid() == 1) return 0;
     signal(signum, SIG_DFL);
-    (void)sigemptyset(&set);
-    (void)sigaddset(&set, signum);
-    (void)sigprocmask(SIG_UNBLOCK, &set, NULL);
-    raise(signum);
-    return 128 + signum;
+    signals_deliver(signum);
+    return SIGNALS_EXIT_BASE + signum;
 }
 
 static void log_fatal(const struct log *log, const char *error, const char *code)

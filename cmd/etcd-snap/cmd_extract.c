@@ -12,7 +12,7 @@
 #include "os/heap.h"
 #include "os/part_file.h"
 #include "os/sha256.h"
-#include "os/temp_guard.h"
+#include "os/signal.h"
 #include "snap.h"
 #include "wal/wal_fs.h"
 
@@ -73,11 +73,11 @@ static int put_in_place(const struct payload *p, const char *path, bool force, s
     int rc = part_file_open(&part, d, path, em);
     if (rc < 0) return rc;
     const char *const files[] = {part.name};
-    temp_guard_begin(files, 1);
+    signals_guard_files(files, 1);
     rc = each_piece(p, to_file, &part);
     rc = rc < 0 ? wal_fs_fail(em, rc, "write", part.name) : part_file_commit(&part, em);
     part_file_close(&part);
-    temp_guard_end();
+    signals_guard_files(NULL, 0);
     return rc;
 }
 

@@ -1,7 +1,6 @@
 /* archive: copies a member's WAL for point-in-time recovery. */
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -14,6 +13,7 @@
 #include "os/disk.h"
 #include "os/filelock.h"
 #include "os/heap.h"
+#include "os/signal.h"
 #include "wal.h"
 
 /* Between two passes. Each pass that copies something syncs the member's segment once. */
@@ -176,12 +176,8 @@ static int run(struct archiving *a, const char *source, const char *destination,
                                             .progress = isatty(STDERR_FILENO) ? on_progress : NULL,
                                             .wait = on_wait,
                                             .arg = a};
-    (void)sigemptyset(&a->stop_signals);
-    if (v->follow) {
-        (void)sigaddset(&a->stop_signals, SIGINT);
-        (void)sigaddset(&a->stop_signals, SIGTERM);
-        (void)sigprocmask(SIG_BLOCK, &a->stop_signals, NULL);
-    }
+    a->stop_signals = v->follow ? SIGNALS(SIGINT, SIGTERM) : SIGNALS(0);
+    (void)signals_mask(SIG_BLOCK, a->stop_signals);
     int rc = 0;
     do {
         if (claim(source, destination, &a->lock, em) != CLI_OK) return WAL_EXIT_TROUBLE;

@@ -15,7 +15,7 @@
 
 #include "os/backtrace.h"
 #include "os/file_util.h"
-#include "os/terminate.h"
+#include "os/signal.h"
 #include "os/thread.h"
 
 enum {
@@ -139,17 +139,14 @@ static _Noreturn void die(int unused)
         (void)signal(FATAL[i].signum, SIG_DFL);
     (void)raise(crash.signum);
     if (getrlimit(RLIMIT_CORE, &core) == 0 && core.rlim_cur > 1) abort();
-    _exit(TERMINATE_EXIT_BASE + crash.signum);
+    _exit(SIGNALS_EXIT_BASE + crash.signum);
 }
 
 static void set_deadline(void)
 {
     const struct sigaction action = {.sa_handler = die, .sa_flags = SA_ONSTACK};
-    sigset_t set;
     (void)sigaction(SIGALRM, &action, NULL);
-    (void)sigemptyset(&set);
-    (void)sigaddset(&set, SIGALRM);
-    (void)pthread_sigmask(SIG_UNBLOCK, &set, NULL);
+    (void)signals_mask(SIG_UNBLOCK, SIGNALS(SIGALRM));
     (void)alarm(REPORT_S_MAX);
 }
 

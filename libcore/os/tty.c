@@ -5,13 +5,13 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdbool.h>
 #include <sys/signalfd.h>
 #include <termios.h>
 #include <unistd.h>
 
 #include "base/err.h"
+#include "os/signal.h"
 
 struct hiding {
     int fd;
@@ -77,11 +77,7 @@ static int read_line(struct hiding *h, struct buf *out)
 
 int tty_read_secret(int fd, struct buf *out)
 {
-    static const int ENDING[] = {SIGINT, SIGTERM, SIGQUIT, SIGHUP, SIGTSTP};
-    struct hiding h = {.fd = fd};
-    sigemptyset(&h.set);
-    for (size_t i = 0; i < sizeof ENDING / sizeof *ENDING; i++)
-        sigaddset(&h.set, ENDING[i]);
+    struct hiding h = {.fd = fd, .set = SIGNALS(SIGNALS_STOP, SIGQUIT, SIGTSTP)};
     h.signals = signalfd(-1, &h.set, SFD_CLOEXEC | SFD_NONBLOCK);
     if (h.signals < 0) return err_from_errno(errno);
     hide(&h);

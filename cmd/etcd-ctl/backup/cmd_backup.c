@@ -21,7 +21,6 @@
 #include "os/heap.h"
 #include "os/proc.h"
 #include "os/signal.h"
-#include "os/temp_guard.h"
 
 /* --- the file --------------------------------------------------------------------------------- */
 
@@ -79,13 +78,13 @@ static int store(struct backup_run *b, int plain, struct errmsg *em)
     backup_manifest_name_file(m);
     const struct backup_name part = backup_part_name(m);
     if (wal_fs_join(b->dir.path, part.text, &path, em) < 0) return CLI_ERROR;
-    temp_guard_begin(guarded, 1);
+    signals_guard_files(guarded, 1);
     int status = write_part(b, plain, path.text, em);
     if (status == CLI_OK &&
         (backup_file_measure(&b->dir, part.text, m, em) < 0 || backup_publish(&b->dir, m, em) < 0))
         status = CLI_ERROR;
     if (status != CLI_OK) (void)unlink(path.text);
-    temp_guard_end();
+    signals_guard_files(NULL, 0);
     return status;
 }
 

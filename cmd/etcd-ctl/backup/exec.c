@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <signal.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
@@ -18,6 +17,7 @@
 #include "backup.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "os/signal.h"
 #include "wal/wal_fs.h"
 
 enum { PIECE_BYTES = 64 * 1024, POLL_MS_MAX = 50, VARIABLE_BYTES = WAL_PATH_BYTES_MAX + 128 };
@@ -42,43 +42,19 @@ struct program {
     uint64_t timeout_ns; /* 0: none */
 };
 
-/* --- signals ---------------------------------------------------------------------------------- */
-
-static const int SIGNALS[] = {SIGHUP, SIGINT, SIGTERM};
-enum { SIGNAL_COUNT = sizeof SIGNALS / sizeof *SIGNALS };
-
-/* For the handler: the argument of kill() for the running program, and what the signals did before.
- */
-static volatile sig_atomic_t running;
-static struct sigaction before[SIGNAL_COUNT];
-
-static void restore_signals(void)
+/* Returns the argument of kill() for the program. */
+static pid_t target(const struct program *p, pid_t pid)
 {
-    for (size_t i = 0; i < SIGNAL_COUNT; i++)
-        (void)sigaction(SIGNALS[i], &before[i], NULL);
-}
-
-static void pass_on(int signum)
-{
-    if (running != 0) (void)kill(running, SIGTERM);
-    restore_signals();
-    (void)raise(signum);
+    return p->streams.own_group ? -pid : pid;
 }
 
 /* Starts the program, so that a signal which ends this process ends it too. */
 static int start(const struct program *p, pid_t *pid, struct errmsg *em)
 {
-    struct sigaction action = {.sa_handler = pass_on};
-    sigset_t mask;
-    (void)sigfillset(&action.sa_mask);
-    (void)sigprocmask(SIG_BLOCK, &action.sa_mask, &mask);
-    for (size_t i = 0; i < SIGNAL_COUNT; i++) {
-        (void)sigaction(SIGNALS[i], NULL, &before[i]);
-        if (before[i].sa_handler != SIG_IGN) (void)sigaction(SIGNALS[i], &action, NULL);
-    }
+    const sigset_t before = signals_mask(SIG_BLOCK, SIGNALS(SIGNALS_STOP));
     int status = child_start(&p->words, p->variables, &p->streams, pid, em);
-    if (status == CLI_OK) running = p->streams.own_group ? -*pid : *pid;
-    (void)sigprocmask(SIG_SETMASK, &mask, NULL);
+    if (status == CLI_OK) signals_guard_child(target(p, *pid));
+    (void)signals_mask(SIG_SETMASK, before);
     return status;
 }
 
@@ -125,12 +101,11 @@ static int execute(struct backup_run *b, struct program *p, struct errmsg *em)
     int status = start(p, &pid, em);
     bool in_time = status != CLI_OK || await_end(pid, p->feed, p->timeout_ns);
     if (!in_time) {
-        (void)kill(running, SIGTERM);
+        (void)kill(target(p, pid), SIGTERM);
         (void)await_end(pid, NULL, GRACE_NS);
-        (void)kill(running, SIGKILL);
+        (void)kill(target(p, pid), SIGKILL);
     }
-    running = 0;
-    restore_signals();
+    signals_guard_child(0);
     if (status != CLI_OK) return status;
     /* A process that waits for a dead file server survives SIGKILL. */
     (void)waitpid(pid, &end, WNOHANG);

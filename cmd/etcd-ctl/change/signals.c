@@ -1,29 +1,16 @@
 /* Signals during changes; see signals.h. */
 #include "signals.h"
 
-#include <signal.h>
 #include <stdatomic.h>
 #include <unistd.h>
 
-#include "os/terminate.h"
+#include "os/signal.h"
 
 enum { REPORT_S_MAX = 10 /* from a signal to the end, since the output may be blocked */ };
-
-static const int SIGNALS[] = {SIGHUP, SIGINT, SIGTERM};
 
 /* A signal handler can reach nothing but static variables. */
 static atomic_int caught;
 static struct client *_Atomic waiting;
-
-static void set_handler(void (*handler)(int))
-{
-    for (size_t i = 0; i < sizeof SIGNALS / sizeof *SIGNALS; i++) {
-        struct sigaction action = {.sa_handler = handler};
-        struct sigaction before;
-        if (sigaction(SIGNALS[i], NULL, &before) == 0 && before.sa_handler != SIG_IGN)
-            (void)sigaction(SIGNALS[i], &action, NULL);
-    }
-}
 
 static void on_alarm(int signum)
 {
@@ -43,7 +30,7 @@ static void on_signal(int signum)
 void signals_catch(struct client *client)
 {
     waiting = client;
-    set_handler(on_signal);
+    signals_catch_stop(on_signal);
     (void)signal(SIGPIPE, SIG_IGN);
 }
 
@@ -55,6 +42,6 @@ bool signals_caught(void)
 void signals_release(void)
 {
     if (atomic_exchange(&waiting, NULL) == NULL) return;
-    set_handler(terminate_action());
+    signals_release_stop(on_signal);
     if (caught != 0) (void)raise(caught);
 }

@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -12,6 +11,7 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/seed.h"
+#include "os/signal.h"
 #include "os/thread.h"
 #include "pb/compare.h"
 
@@ -46,7 +46,7 @@ static int collect(struct update *u, pid_t pid, int fd, struct errmsg *em)
     if (rc == 0) child_describe_end(end, &why);
     errmsg_set(em, "the command failed (%.512s); nothing was written", why.text);
     if (rc < 0) return CLI_ERROR;
-    return WIFSIGNALED(end) ? CHILD_EXIT_SIGNAL_BASE + WTERMSIG(end) : WEXITSTATUS(end);
+    return WIFSIGNALED(end) ? SIGNALS_EXIT_BASE + WTERMSIG(end) : WEXITSTATUS(end);
 }
 
 /* The input is a file, so that the command may write before it has read, or not read at all. */

@@ -116,12 +116,10 @@ static void withdraw(struct session *s)
 static int run_registered(struct session *s, struct registration *r,
                           const struct cli_words *command, struct errmsg *em)
 {
-    /* Supervisors send these too. Apache's httpd, for one, is stopped with SIGWINCH. */
-    static const int ALSO_PASSED[] = {SIGWINCH, SIGALRM, SIGPWR};
     const sigset_t usual = s->signals;
     struct supervisor v;
-    for (size_t i = 0; i < sizeof ALSO_PASSED / sizeof *ALSO_PASSED; i++)
-        session_take_signal(s, ALSO_PASSED[i]);
+    /* Supervisors send these too. Apache's httpd, for one, is stopped with SIGWINCH. */
+    session_take_signals(s, SIGNALS(SIGWINCH, SIGALRM, SIGPWR));
     int status = supervise_start(&v, s, command, (char *const[]){NULL}, true, em);
     if (status == CLI_OK) keep_registered(&v, r);
     s->signals = usual; /* a resized terminal must not cancel the withdrawal */

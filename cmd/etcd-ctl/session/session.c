@@ -2,7 +2,6 @@
  * real-time signal, so that it has one place to wait in. */
 #include "session.h"
 
-#include "../child.h"
 #include "../keys/call.h"
 #include "os/seed.h"
 
@@ -26,44 +25,26 @@ static uint64_t command_timeout_ns(const struct session *s)
 
 /* --- events and jobs -------------------------------------------------------------------------- */
 
-void session_take_signal(struct session *s, int number)
+void session_take_signals(struct session *s, sigset_t more)
 {
-    struct sigaction old;
-    if (sigaction(number, NULL, &old) == 0 && old.sa_handler != SIG_IGN)
-        (void)sigaddset(&s->signals, number);
-    (void)pthread_sigmask(SIG_BLOCK, &s->signals, NULL);
-}
-
-static void block_signals(struct session *s)
-{
-    static const int UNLESS_IGNORED[] = {SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
-    (void)sigemptyset(&s->signals);
-    (void)sigaddset(&s->signals, SIGINT);
-    (void)sigaddset(&s->signals, SIGTERM);
-    (void)sigaddset(&s->signals, SIGCHLD);
-    (void)sigaddset(&s->signals, WAKE_SIGNAL);
-    for (size_t i = 0; i < sizeof UNLESS_IGNORED / sizeof *UNLESS_IGNORED; i++)
-        session_take_signal(s, UNLESS_IGNORED[i]);
+    more = signals_not_ignored(more);
+    (void)sigorset(&s->signals, &s->signals, &more);
+    (void)signals_mask(SIG_BLOCK, s->signals);
 }
 
 int session_open(struct session *s, struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     *s = (struct session){.ctl = ctl, .main = pthread_self()};
     int status = ctl->client == NULL ? ctl_connect(ctl, call, em) : CLI_OK;
-    block_signals(s);
+    s->signals = SIGNALS(SIGINT, SIGTERM, SIGCHLD, WAKE_SIGNAL);
+    session_take_signals(s, SIGNALS(SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2));
     return status;
 }
 
 int session_end_by(int number)
 {
-    sigset_t one;
-    if (number == SIGHUP || number == SIGINT || number == SIGTERM) {
-        (void)sigemptyset(&one);
-        (void)sigaddset(&one, number);
-        (void)pthread_sigmask(SIG_UNBLOCK, &one, NULL);
-        (void)raise(number);
-    }
-    return CHILD_EXIT_SIGNAL_BASE + number;
+    if (number == SIGHUP || number == SIGINT || number == SIGTERM) signals_deliver(number);
+    return SIGNALS_EXIT_BASE + number;
 }
 
 /* Cancels the job unless it has ended, and joins its thread. */

@@ -8,11 +8,11 @@
 #ifndef ETCD_CTL_SESSION_H
 #define ETCD_CTL_SESSION_H
 
-#include <signal.h>
 #include <stdatomic.h>
 
 #include "../ctl.h"
 #include "client/lease.h"
+#include "os/signal.h"
 #include "os/thread.h"
 
 #define SESSION_NEVER UINT64_MAX
@@ -56,8 +56,8 @@ struct session {
     bool hurries; /* session_close() gives the revocation one short try */
 };
 
-/* Reports the signal `number` as SESSION_SIGNAL too, unless the process ignores that signal. */
-void session_take_signal(struct session *s, int number);
+/* Reports these signals as SESSION_SIGNAL too, unless the process ignores them. */
+void session_take_signals(struct session *s, sigset_t more);
 
 /* Blocks the session's signals for the rest of the process, and connects `ctl` unless it is
  * connected. Returns an exit code. */

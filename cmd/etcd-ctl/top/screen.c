@@ -7,7 +7,6 @@
 #include <langinfo.h>
 #include <locale.h>
 #include <poll.h>
-#include <signal.h>
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/signalfd.h>
@@ -17,6 +16,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "os/heap.h"
+#include "os/signal.h"
 #include "os/thread.h"
 #include "top.h"
 
@@ -124,24 +124,14 @@ static void redraw(struct screen *s)
 
 /* --- events: each function returns whether to continue ---------------------------------------- */
 
-/* Lets a blocked signal have its default action. */
-static void deliver(int signum)
-{
-    sigset_t one;
-    (void)sigemptyset(&one);
-    (void)sigaddset(&one, signum);
-    (void)raise(signum);
-    (void)pthread_sigmask(SIG_UNBLOCK, &one, NULL);
-    (void)pthread_sigmask(SIG_BLOCK, &one, NULL);
-}
-
 static bool on_signal(struct screen *s)
 {
     struct signalfd_siginfo info;
     if (read(s->signal_fd, &info, sizeof info) != sizeof info) return true;
     if (info.ssi_signo == SIGTSTP) {
         leave(s);
-        deliver(SIGTSTP);
+        signals_deliver(SIGTSTP);
+        (void)signals_mask(SIG_BLOCK, SIGNALS(SIGTSTP));
         enter(s);
     } else if (info.ssi_signo != SIGWINCH) {
         s->ending_signal = (int)info.ssi_signo;
@@ -187,7 +177,7 @@ static int show(struct screen *s, struct errmsg *em)
         redraw(s);
     } while (s->out->rc == 0 && on_next_event(s));
     leave(s);
-    if (s->ending_signal != 0) deliver(s->ending_signal);
+    if (s->ending_signal != 0) signals_deliver(s->ending_signal);
     latch_open(&s->quit);
     thread_join(&sampler);
     *em = s->sampler_error;
@@ -196,15 +186,10 @@ static int show(struct screen *s, struct errmsg *em)
 
 int top_run_screen(struct top *t, struct cli_out *out, struct errmsg *em)
 {
-    static const int SIGNALS[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGWINCH};
-    sigset_t handled;
-    sigset_t before;
+    const sigset_t handled = SIGNALS(SIGNALS_STOP, SIGQUIT, SIGTSTP, SIGWINCH);
     struct screen s = {.top = t, .out = out, .graphs = graphs_of_locale(), .frame = t->frame};
     s.has_keys = tcgetattr(STDIN_FILENO, &s.saved) == 0;
-    (void)sigemptyset(&handled);
-    for (size_t i = 0; i < sizeof SIGNALS / sizeof *SIGNALS; i++)
-        (void)sigaddset(&handled, SIGNALS[i]);
-    (void)pthread_sigmask(SIG_BLOCK, &handled, &before);
+    const sigset_t before = signals_mask(SIG_BLOCK, handled);
     latch_init(&s.quit);
     mutex_init(&s.mutex);
     s.signal_fd = signalfd(-1, &handled, SFD_CLOEXEC);
@@ -214,6 +199,6 @@ int top_run_screen(struct top *t, struct cli_out *out, struct errmsg *em)
     if (s.signal_fd >= 0) (void)close(s.signal_fd);
     mutex_deinit(&s.mutex);
     latch_deinit(&s.quit);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    (void)signals_mask(SIG_SETMASK, before);
     return status;
 }

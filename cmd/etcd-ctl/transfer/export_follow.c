@@ -18,6 +18,7 @@
 #include "export_dir.h"
 #include "os/heap.h"
 #include "os/seed.h"
+#include "os/signal.h"
 
 #define NS_PER_MS UINT64_C(1000000)
 
@@ -99,7 +100,7 @@ static int run_command(struct delivery *f, struct errmsg *em)
     if (end != 0) {
         child_describe_end(end, em);
         errmsg_prefix(em, "%s", cli_text(f->job->command.items[0]));
-        return WIFSIGNALED(end) ? CHILD_EXIT_SIGNAL_BASE + WTERMSIG(end) : WEXITSTATUS(end);
+        return WIFSIGNALED(end) ? SIGNALS_EXIT_BASE + WTERMSIG(end) : WEXITSTATUS(end);
     }
     int rc = export_list_set_due(&f->dir.list, false);
     if (rc == 0) rc = export_list_commit(&f->dir.list, em);
@@ -265,12 +266,9 @@ static int dial(struct delivery *f, struct errmsg *em)
 static int follow(struct delivery *f, struct errmsg *em)
 {
     struct ctl *ctl = f->job->ctl;
-    sigset_t pipe;
     int status = CLI_OK;
     /* Blocked, not ignored, since the command would inherit that. */
-    (void)sigemptyset(&pipe);
-    (void)sigaddset(&pipe, SIGPIPE);
-    (void)pthread_sigmask(SIG_BLOCK, &pipe, NULL);
+    (void)signals_mask(SIG_BLOCK, SIGNALS(SIGPIPE));
     f->key = f->job->keys.prefix;
     if (cli_widen(&f->key, true, false, &ctl->arena, &f->end) < 0) return cli_fail_rc(em, E_NOMEM);
     while (status == CLI_OK && f->signal == 0) {

@@ -24,7 +24,7 @@
 #include "offline/replay/evidence.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
-#include "os/temp_guard.h"
+#include "os/signal.h"
 #include "snap/datadir.h"
 #include "storage/tables.h"
 #include "wal/wal_conf.h"
@@ -375,14 +375,14 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
     if (rc < 0) return rc;
     ASSERT(strcmp(path, info->path) != 0); /* `path` is written, and then deleted */
     (void)snprintf(lock, sizeof lock, "%s-lock", path);
-    temp_guard_begin(files, sizeof files / sizeof files[0]);
+    signals_guard_files(files, sizeof files / sizeof files[0]);
     rc = (info->has_losses ? replay_damaged : replay_copy)(store, p, path, done);
     if (rc == 0) rc = offline_db_open(o, path, &result, em);
     if (rc == 0 && info->has_losses) offline_db_source(result)->lost = loss_is_known;
     if (rc == 0 && r->keeps_kind && info->kind == OFFLINE_BBOLT) rc = to_bbolt(&result, path, em);
     (void)o->disk->unlink(o->disk->arg, path);
     (void)o->disk->unlink(o->disk->arg, lock);
-    temp_guard_end();
+    signals_guard_files(NULL, 0);
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
     if (rc == 0) *out = result;
     return rc;

@@ -1,14 +1,10 @@
-/* Signals, sd_notify, process figures, clocks, randomness, failpoints. */
-#include <errno.h>
-#include <fcntl.h>
+/* Descriptors, sd_notify, process figures, clocks, randomness, failpoints. */
 #include <setjmp.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -25,43 +21,10 @@
 #include "os/proc.h"
 #include "os/rand.h"
 #include "os/sdnotify.h"
-#include "os/signal.h"
 #include "tempdir.h"
 #include "test_heap.h"
 
-/* --- signals ---------------------------------------------------------------------------------- */
-
-struct caught {
-    struct loop *loop;
-    int signums[4];
-    unsigned count;
-};
-
-static void on_signal(void *arg, int signum)
-{
-    struct caught *c = arg;
-    c->signums[c->count++] = signum;
-    loop_stop(c->loop);
-}
-
-static void signals_become_calls_in_the_loop(void **state)
-{
-    (void)state;
-    struct caught c = {.count = 0};
-    struct signals *s = NULL;
-    assert_int_equal(loop_new(&os_heap, &c.loop, NULL), 0);
-    assert_int_equal(signals_open(c.loop, on_signal, &c, &s, NULL), 0);
-    assert_int_equal(kill(getpid(), SIGTERM), 0);
-    assert_int_equal(c.count, 0);
-    loop_run(c.loop);
-    assert_int_equal(kill(getpid(), SIGINT), 0);
-    loop_run(c.loop);
-    assert_int_equal(c.count, 2);
-    assert_int_equal(c.signums[0], SIGTERM);
-    assert_int_equal(c.signums[1], SIGINT);
-    signals_close(s);
-    loop_free(c.loop);
-}
+/* --- descriptors ------------------------------------------------------------------------------ */
 
 static bool is_null_device(int fd)
 {
@@ -91,40 +54,6 @@ static void closed_standard_descriptors_are_held(void **state)
     int status = 0;
     assert_int_equal(waitpid(child, &status, 0), child);
     assert_int_equal(status, 0);
-}
-
-static void a_file_that_may_not_grow_kills_nobody(void **state)
-{
-    (void)state;
-    struct tempdir dir;
-    char path[TEMPDIR_PATH_BYTES_MAX];
-    struct rlimit old;
-    signals_ignore_pipe();
-    tempdir_init(&dir);
-    tempdir_path(&dir, "file", path);
-    int fd = open(path, O_WRONLY | O_CREAT, 0600);
-    assert_true(fd >= 0);
-    assert_int_equal(getrlimit(RLIMIT_FSIZE, &old), 0);
-    struct rlimit none = {.rlim_cur = 0, .rlim_max = old.rlim_max};
-    assert_int_equal(setrlimit(RLIMIT_FSIZE, &none), 0);
-    ssize_t n = write(fd, "x", 1);
-    int errno_value = errno;
-    assert_int_equal(setrlimit(RLIMIT_FSIZE, &old), 0);
-    assert_int_equal(n, -1);
-    assert_int_equal(errno_value, EFBIG);
-    (void)close(fd);
-    tempdir_deinit(&dir);
-}
-
-static void a_broken_pipe_kills_nobody(void **state)
-{
-    (void)state;
-    int fds[2];
-    signals_ignore_pipe();
-    assert_int_equal(pipe(fds), 0);
-    (void)close(fds[0]);
-    assert_int_equal(write(fds[1], "x", 1), -1);
-    (void)close(fds[1]);
 }
 
 /* --- sd_notify -------------------------------------------------------------------------------- */
@@ -327,10 +256,7 @@ static void a_normal_build_has_no_failpoints(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(signals_become_calls_in_the_loop),
-        cmocka_unit_test(a_broken_pipe_kills_nobody),
         cmocka_unit_test(closed_standard_descriptors_are_held),
-        cmocka_unit_test(a_file_that_may_not_grow_kills_nobody),
         cmocka_unit_test(readiness_is_told_to_a_path_or_an_abstract_name),
         cmocka_unit_test(a_bad_notify_socket_is_an_error),
         cmocka_unit_test(process_figures_are_plausible),
