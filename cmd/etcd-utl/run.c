@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "offline/advice.h"
+#include "os/file_util.h"
 #include "os/interrupt.h"
 #include "utl.h"
 
@@ -27,8 +28,7 @@ void utl_warn_of_format(struct utl *u, const struct cli_call *call)
 void utl_begin(struct utl *u, const struct cli_call *call)
 {
     struct offline_opts *o = &u->tool.opts;
-    const char *temp = getenv("TMPDIR");
-    o->temp_dir = temp != NULL && *temp != '\0' ? temp : NULL;
+    o->temp_dir = file_temp_dir(NULL);
     o->lock_wait_ns = u->globals.timeout_ns <= 0 ? -1 : u->globals.timeout_ns;
     if (!u->globals.quiet && isatty(STDERR_FILENO) == 1) {
         o->progress = utl_progress;
