@@ -371,7 +371,6 @@ int config__load_file(struct config *c, const char *path, struct errmsg *em)
     arena_init(&tree, c->arena.alloc, FILE_TREE_BYTES_MAX);
     int rc = config__yaml_read(path, &tree, &file, em);
     if (rc == 0) rc = take_file(&r, &file);
-    if (rc == 0) rc = config__check_moved(c, &file, em);
     arena_deinit(&tree);
     if (rc != E_NOMEM) return rc;
     errmsg_set(em, "%s: %s", path, err_text(rc));

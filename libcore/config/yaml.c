@@ -185,7 +185,6 @@ static int on_alias(struct builder *b, const char *name, struct node *n)
     *n = *target;
     n->line = line;
     n->next = NULL;
-    b->file->has_aliases = true;
     int rc = charge(b, n);
     if (rc == 0) attach(b, n);
     return rc;

@@ -39,8 +39,7 @@ struct node {
 struct yaml_file {
     const char *path;
     const struct node *documents; /* the first root; NULL: the file has none */
-    bool has_aliases;
-    size_t broken_line; /* of an error after the first document; 0: none */
+    size_t broken_line;           /* of an error after the first document; 0: none */
 };
 
 /* Reads the file `path`, which may be a pipe. The nodes live in `arena`.
@@ -50,9 +49,5 @@ int config__yaml_read(const char *path, struct arena *arena, struct yaml_file *o
 
 /* Returns whether `n` is one of YAML's spellings of null. */
 bool config__yaml_null(const struct node *n);
-
-/* Refuses settings whose data or WAL directory holds no member while the directory that the first
- * release read from the same file holds one (moved.c). Errors: E_CONFIG. */
-int config__check_moved(const struct config *c, const struct yaml_file *file, struct errmsg *em);
 
 #endif

@@ -103,34 +103,6 @@ def a_file_may_come_from_windows(folder):
     expect_in("save the file as UTF-8", log)
 
 
-def a_moved_directory_is_refused(folder, before, now, old_place, new_place):
-    """`before` creates the member where the first release took `now` to put it."""
-    s = Server(folder).with_file(before + "URLS\n").start()
-    succeeds(ctl(s, "put", "k", "v"))
-    s.stop()
-    status, log = s.with_file("URLS\n" + now).fails()
-    expect(status, 1)
-    expect_in(f'is "{new_place}", which holds no member', log)
-    expect_in(f'read it as "{old_place}", which holds one', log)
-    expect(os.path.exists(os.path.join(folder, new_place)), False)
-    expect(succeeds(ctl(s.with_file(before + "URLS\n").start(), "get", "k")), b"k\nv\n")
-
-
-MOVED = [
-    ("data-dir: two\n", "data-dir: one\n---\ndata-dir: two\n", "two", "one"),
-    ("wal-dir: 'Null'\n", "wal-dir: Null\n", "Null", "default.etcd/member/wal"),
-    ("", "Data-Dir: x\n", "default.etcd", "x"),
-    ("", "Name: n\n", "default.etcd", "n.etcd"),
-]
-
-
-def a_member_in_both_directories_starts(folder):
-    s = Server(folder)
-    for text in ("data-dir: x\n", "", "Data-Dir: x\n"):
-        s.with_file(text + "URLS\n").start().stop()
-    expect(s.settings()["data-dir"], "x")
-
-
 def urls_are_cleaned(folder):
     s = Server(folder)
     loud = s.peer.replace("http", "HTTP")
@@ -253,11 +225,8 @@ def register(tap):
         tap.case(f"settings: accepts {name}", file_is_accepted, *row)
     for name, *row in REFUSED:
         tap.case(f"settings: refuses {name}", file_is_refused, *row)
-    for row in MOVED:
-        tap.case(f"settings: {row[2]} is not left for {row[3]}", a_moved_directory_is_refused, *row)
     for case in (
         a_file_may_come_from_windows,
-        a_member_in_both_directories_starts,
         urls_are_cleaned,
         endpoints_are_read_as_urls,
         unused_parts_of_urls_are_accepted,
