@@ -110,6 +110,17 @@ uint64_t pace_pause_ns(enum pace_job job, uint64_t worked_ns)
     return pause_ns < JOBS[job].pause_ns_max ? pause_ns : JOBS[job].pause_ns_max;
 }
 
+/* The scheduler gives a compaction as much as any thread that serves clients, for as long as it
+ * lasts. Its own wait in the run queue shows how scarce the processors are. */
+uint64_t pace_compaction_pause_ns(const struct pace_budget *b, uint64_t now_ns,
+                                  struct pace_portion portion)
+{
+    enum { PAUSE_PER_WAIT = 8, PAUSE_NS_MAX = 200 * 1000 * 1000 };
+    if (portion.is_urgent || now_ns >= atomic_load(&b->serves_until_ns)) return 0;
+    const uint64_t pause_ns = PAUSE_PER_WAIT * portion.queued_ns;
+    return pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX;
+}
+
 /* With steps of 1 MiB, the longest pause leaves 40 MB/s on a device that is always behind. */
 uint64_t pace_device_pause_ns(uint64_t pause_ns, uint64_t waited_ns)
 {

@@ -81,6 +81,15 @@ enum pace_job {
 /* Returns the pause after a step of `job` that took `worked_ns`. */
 uint64_t pace_pause_ns(enum pace_job job, uint64_t worked_ns);
 
+struct pace_portion {
+    uint64_t queued_ns; /* for which its threads waited for a processor */
+    bool is_urgent;     /* somebody waits for the compaction, or for the space that it frees */
+};
+
+/* Returns the pause after a portion of a compaction, which is 0 unless clients write. */
+uint64_t pace_compaction_pause_ns(const struct pace_budget *b, uint64_t now_ns,
+                                  struct pace_portion portion);
+
 /* For writes that the device finishes after the step: returns the next pause, given the last one
  * and the wait for the step before. It doubles while the device is behind, and otherwise shrinks
  * slowly. */

@@ -14,7 +14,7 @@ static const char *const DIFFERENCES[CONFIG_COUNT] = {
     [CONFIG_backend_batch_interval] = "0 means up to 1s instead of 100ms",
     [CONFIG_backend_batch_limit] = "0 means no limit instead of 10000 changes",
     [CONFIG_compaction_batch_limit] = "at most 4096 is used, and 0 does not mean 1000",
-    [CONFIG_compaction_sleep_interval] = "0 means no pause instead of 10ms"};
+    [CONFIG_compaction_sleep_interval] = "0 pauses only while CPU time is short"};
 
 static const char *const GO_VARIABLES[] = {"GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK"};
 

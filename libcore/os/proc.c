@@ -68,6 +68,14 @@ static int read_stat(struct proc_stats *out)
     return 0;
 }
 
+uint64_t proc_thread_queued_ns(void)
+{
+    char text[PROC_TEXT_BYTES_MAX];
+    uint64_t queued_ns = 0;
+    if (!read_text("/proc/thread-self/schedstat", text)) return 0;
+    return sscanf(text, "%*u %" SCNu64, &queued_ns) == 1 ? queued_ns : 0;
+}
+
 int proc_anonymous_bytes(uint64_t *out)
 {
     char text[PROC_TEXT_BYTES_MAX];

@@ -33,6 +33,10 @@ uint64_t proc_open_fds(void);
  * under gVisor. */
 int proc_anonymous_bytes(uint64_t *out);
 
+/* Returns for how long the calling thread has been ready to run without having a processor, or 0
+ * if the kernel does not report that. A few system calls. */
+uint64_t proc_thread_queued_ns(void);
+
 /* Processors that this process may use, by its affinity mask and its cgroup's quota; 0 when
  * unknown. */
 unsigned proc_cpu_count(void);

@@ -218,16 +218,9 @@ static void handle(void *arg, struct actor_input *link)
 static void find_user(struct bytes entry, char out[SLOW_USER_BYTES_MAX])
 {
     enum { RAFT_HEADER = 100, HEADER_USER = 2 };
-    struct pb_reader r = pb_reader_of(entry);
-    struct pb_field f = {.number = 0};
-    while (f.number != RAFT_HEADER) {
-        if (pb_next(&r, &f) != 1) return;
-    }
-    r = pb_reader_of(f.data);
-    while (pb_next(&r, &f) == 1) {
-        if (f.number == HEADER_USER && f.wire == PB_WIRE_LEN && f.data.len > 0)
-            snprintf(out, SLOW_USER_BYTES_MAX, "%.*s", (int)f.data.len, (const char *)f.data.data);
-    }
+    const struct bytes user = pb_last(pb_first(entry, RAFT_HEADER).data, HEADER_USER);
+    if (user.len > 0)
+        snprintf(out, SLOW_USER_BYTES_MAX, "%.*s", (int)user.len, (const char *)user.data);
 }
 
 static void say_slow(struct server *s, const struct node_apply_seen *seen)
@@ -320,7 +313,8 @@ static bool note_compaction(struct server *s, const struct mvcc_compact *job)
 {
     int64_t rev = mvcc_compact_rev(job);
     if (rev == s->apply.compaction.rev) return false;
-    s->apply.compaction = (struct server_compaction){rev, s->clock.mono_ns(s->clock.arg)};
+    s->apply.compaction =
+        (struct server_compaction){.rev = rev, .start_ns = s->clock.mono_ns(s->clock.arg)};
     return true;
 }
 

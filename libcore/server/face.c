@@ -65,8 +65,7 @@ static void status(void *arg, struct rpc_status *out)
                                .defragmenting = s->face.health_tells &&
                                                 atomic_load(&s->face.defragmenting)};
     out->condition = health_condition(&s->status.health);
-    int64_t quota = s->config->quota_backend_bytes;
-    out->quota_bytes = quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
+    out->quota_bytes = server__quota_bytes(s);
     etcd_version_text(atomic_load(&s->store.storage_version), out->storage_version);
 }
 

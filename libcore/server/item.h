@@ -54,6 +54,7 @@ struct snapshot_item {
 struct server_compaction {
     int64_t rev; /* 0: none yet */
     uint64_t start_ns;
+    uint64_t paused_ns; /* between its portions so far */
 };
 
 struct store_item {
@@ -88,6 +89,7 @@ struct compact_item {
     struct rpc_input input; /* first */
     struct work work;
     struct task pause; /* on the control loop, in front of `work` */
+    uint64_t pause_ms;
     struct server *s;
     struct mvcc_compact *job;
     struct mvcc_portion *portion;

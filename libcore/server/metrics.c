@@ -9,9 +9,7 @@
 #define COUNTS      c->s->counts
 #define COUNT(name) counter_get(&c->s->counts.name)
 #define NEVER       (0 * c->sent_bytes) /* what it counts does not exist here */
-#define QUOTA                                                                                      \
-    (c->s->config->quota_backend_bytes == 0 ? APPLY_QUOTA_BYTES_DEFAULT                            \
-                                            : c->s->config->quota_backend_bytes)
+#define QUOTA       server__quota_bytes(c->s)
 
 #define NUMBER(name, type, help, value)                                                            \
     static double value_of_##name(const struct scrape *c)                                          \

@@ -56,12 +56,17 @@ bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used)
 
 /* --- the store ---------------------------------------------------------------------------------------- */
 
+int64_t server__quota_bytes(const struct server *s)
+{
+    const int64_t quota = s->config->quota_backend_bytes;
+    return quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
+}
+
 void server__note_quota(struct server *s, uint64_t bytes)
 {
     ASSERT(server__has_role(ROLE_STORE | ROLE_CONTROL));
-    int64_t quota = s->config->quota_backend_bytes;
+    const int64_t quota = server__quota_bytes(s);
     if (quota < 0) return;
-    if (quota == 0) quota = APPLY_QUOTA_BYTES_DEFAULT;
     unsigned before = (unsigned)atomic_load(&s->pressure.quota_warning);
     unsigned warning = pressure_warning(before, bytes, (uint64_t)quota);
     if (warning == before) return;

@@ -73,6 +73,8 @@ int server__memory_used(const struct server *s, uint64_t *out);
 /* Begins to look at memory, if there is a limit. Control loop. Errors: E_NOMEM. */
 int server__pressure_start(struct server *s, struct errmsg *em);
 
+/* Returns the quota in force; a negative number if there is none. Any thread. */
+int64_t server__quota_bytes(const struct server *s);
 /* The store has `bytes`, as the quota counts them: tells when that crosses 80 or 90 % of it. Store thread, or before it
  * runs. */
 void server__note_quota(struct server *s, uint64_t bytes);

@@ -12,13 +12,13 @@
 #include "node/node_repair.h"
 #include "os/clock.h"
 #include "os/fault.h"
+#include "os/proc.h"
 #include "os/steps.h"
 #include "server/role.h"
 
 enum {
-    READERS_MS = 2000,       /* between two checks for readers whose process has died */
-    RETRY_MS = 200,          /* between two tries while the disk is full */
-    COMPACT_LIST_ROWS = 8192 /* rows of one portion: a few ms of a commit */
+    READERS_MS = 2000, /* between two checks for readers whose process has died */
+    RETRY_MS = 200     /* between two tries while the disk is full */
 };
 
 static struct store_item *item_of(struct list *link)
@@ -209,6 +209,7 @@ static void count_portion(struct server *s, const struct store_item *item,
     text_size(in_use_bytes, in_use);
     LOG(s->log, LOG_INFO, "finished scheduled compaction",
         LOGF_INT("compact-revision", item->compaction.rev), LOGF_DURATION("took", (int64_t)took_ns),
+        LOGF_DURATION("paused", (int64_t)item->compaction.paused_ns),
         LOGF_UINT("number-of-keys-compacted", sum.rows), LOGF_UINT("hash", sum.hash),
         LOGF_UINT("current-db-size-bytes", bytes), LOGF_STR("current-db-size", size),
         LOGF_UINT("current-db-size-in-use-bytes", in_use_bytes),
@@ -220,6 +221,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
 {
     struct errmsg em = {""};
     struct commit_times times = {0, 0, 0};
+    const uint64_t queued_ns = item->portion != NULL ? proc_thread_queued_ns() : 0;
     for (uint64_t tries = 0;; tries++) {
         uint64_t start_ns = now_ns(s);
         struct server_job job;
@@ -254,7 +256,10 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
         storage_end_rebuild(&storage);
         s->store.rebuilt_at = 0;
     }
-    if (item->portion != NULL) count_portion(s, item, &times);
+    if (item->portion != NULL) {
+        server__compact_note_wait(s, queued_ns);
+        count_portion(s, item, &times);
+    }
     if (item->storage_version != 0) atomic_store(&s->store.storage_version, item->storage_version);
     return true;
 }
@@ -396,64 +401,4 @@ void server__store_stop(struct server *s)
     thread_queue_close(&s->store.queue);
     thread_join(&s->store.thread);
     s->store.started = false;
-}
-
-/* --- compaction: lists on a worker --------------------------------------------------------------------- */
-
-static void work_compact(struct work *w)
-{
-    struct compact_item *item =
-        (struct compact_item *)(void *)((char *)w - offsetof(struct compact_item, work));
-    struct server *s = item->s;
-    struct errmsg em = {""};
-    struct server_job job;
-    int rc = 1;
-    server__job_begin(s, &job, NULL);
-    while (rc > 0 && item->portion == NULL) {
-        rc = mvcc_compact_list(item->job, COMPACT_LIST_ROWS, &item->portion, &em);
-    }
-    server__job_end(&job);
-    if (rc == E_CORRUPT) {
-        LOG(s->log, LOG_ERROR, "cannot compact a damaged store", LOGF_STR("error", em.text),
-            LOGF_STR("advice", HEALTH_RESCUE_ADVICE), LOGF_STR("advice-code", "keep,rescue"));
-        server__store_damaged(s->store.tables, em.text);
-    } else if (rc < 0) {
-        errmsg_prefix(&em, "cannot list the revisions to compact");
-        server__fatal(s, &em);
-        return;
-    }
-    server__apply_post(s, &item->input, APPLY_IN_PORTION, false);
-}
-
-void server__compact_unpause(void *arg)
-{
-    ASSERT(server__has_role(ROLE_CONTROL));
-    struct server *s = arg;
-    struct compact_item *item = s->control.compact_paused;
-    s->control.compact_paused = NULL;
-    if (item != NULL) workers_put(s->workers, &item->work);
-}
-
-/* During a stop, its poll ends the pause instead of the timer. */
-static void on_pause(struct task *t)
-{
-    struct compact_item *item = LIST_OBJECT(t, struct compact_item, pause);
-    struct server *s = item->s;
-    uint64_t ms = (uint64_t)s->config->compaction_sleep_interval / 1000000;
-    s->control.compact_paused = item;
-    if (atomic_load(&s->phase) < SERVER_STOPPING)
-        loop_timer_start(s->control.pause_timer, ms > 0 ? ms : 1, 0);
-}
-
-void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first)
-{
-    ASSERT(server__has_role(ROLE_APPLY));
-    struct compact_item *item = server__need(s, sizeof *item);
-    *item = (struct compact_item){.s = s, .job = job, .work = {.run = work_compact}};
-    if (first || s->config->compaction_sleep_interval <= 0) {
-        workers_put(s->workers, &item->work);
-    } else {
-        item->pause.run = on_pause;
-        loop_post(s->control.loop, &item->pause);
-    }
 }

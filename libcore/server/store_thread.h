@@ -46,6 +46,8 @@ struct store_thread {
         uint64_t pause_ns; /* after a recheck that has failed; 0: it is not repeated */
         bool begun;
     } recheck;
+    /* How long the latest portion has waited for a processor. */
+    _Atomic uint64_t compaction_queued_ns;
     raft_index synced_index;     /* the store's, and so synced in the WAL */
     raft_index rebuilt_at;       /* where a rebuild from the WAL ends, or 0 */
     atomic_bool defrag_canceled; /* the one that runs, or else the last one */
@@ -63,8 +65,13 @@ void server__note_size(struct server *s, struct store_item *item);
 /* Locks the store into memory if `locks_memory`. Errors: as backend_lmdb_lock_memory(). */
 int server__store_lock(struct server *s, struct errmsg *em);
 void server__snapshot_begin(struct server *s, struct snapshot_item *item);
-/* Lists the next portion of `job`; all but the first come after a pause, if one was asked for. Apply actor. */
+
+/* --- upkeep/compaction.c --- */
+/* Lists the next portion of `job`; all but the first may come after a pause. Apply actor. */
 void server__compact_begin(struct server *s, struct mvcc_compact *job, bool first);
+/* Notes that the calling thread has finished work on a portion, before which
+ * proc_thread_queued_ns() was `queued_before_ns`. */
+void server__compact_note_wait(struct server *s, uint64_t queued_before_ns);
 /* Of pause_timer, and of a stop: the pause is over. Control loop. */
 void server__compact_unpause(void *arg);
 

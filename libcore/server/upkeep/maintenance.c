@@ -152,12 +152,6 @@ static int start_compaction(struct server *s, struct errmsg *em)
 
 /* --- compaction at the quota: any member does it ---------------------------------------------- */
 
-static int64_t quota_bytes(const struct server *s)
-{
-    const int64_t quota = s->config->quota_backend_bytes;
-    return quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
-}
-
 static void compacted_for_quota(struct task *t)
 {
     struct server *s = LIST_OBJECT(t, struct server, control.upkeep.quota_compact.task);
@@ -229,8 +223,8 @@ static void start_quota(struct server *s)
 {
     const int64_t reserve = (int64_t)s->pressure.admit.opts.reserve_bytes;
     const struct maintenance_quota_opts o = {
-        .threshold =
-            maintenance_quota_threshold(quota_bytes(s), reserve, s->config->quota_compaction),
+        .threshold = maintenance_quota_threshold(server__quota_bytes(s), reserve,
+                                                 s->config->quota_compaction),
         .kept_ns = MAINTENANCE_KEPT_NS,
         .seed = os_seed()};
     if (o.threshold > 0) maintenance_quota_init(&s->control.upkeep.quota, &o);
@@ -253,7 +247,7 @@ static struct maintenance_facts observe(struct server *s)
                                   .revision = mvcc_revision(s->mvcc),
                                   .store = (int64_t)atomic_load(&s->store.db_bytes),
                                   .store_in_use = (int64_t)atomic_load(&s->store.db_in_use_bytes),
-                                  .quota = quota_bytes(s),
+                                  .quota = server__quota_bytes(s),
                                   .threshold = s->control.upkeep.quota.opts.threshold,
                                   .reserve = (int64_t)s->pressure.admit.opts.reserve_bytes,
                                   .room = atomic_load(&s->space.store_room),

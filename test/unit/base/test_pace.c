@@ -156,6 +156,26 @@ static void a_job_goes_on_beside_a_hung_wal(void **state)
     assert_int_equal(waits_ns(1, UINT64_MAX, 0), 16 * MS);
 }
 
+static uint64_t pause_at(uint64_t now_ns, uint64_t queued_ns, bool is_urgent)
+{
+    struct pace_budget b = {0};
+    sync_often(&b, 150 * US);
+    return pace_compaction_pause_ns(&b, now_ns, (struct pace_portion){queued_ns, is_urgent});
+}
+
+static void a_compaction_pauses_by_its_wait_for_a_processor(void **state)
+{
+    assert_int_equal(pause_at(SECOND, 0, false), 0);
+    assert_int_equal(pause_at(SECOND, 5 * MS, false), 40 * MS);
+    assert_int_equal(pause_at(SECOND, 60 * SECOND, false), 200 * MS);
+}
+
+static void a_compaction_hurries_if_it_is_urgent_or_nobody_writes(void **state)
+{
+    assert_int_equal(pause_at(SECOND, 5 * MS, true), 0);
+    assert_int_equal(pause_at(4 * SECOND, 5 * MS, false), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -170,6 +190,8 @@ int main(void)
         cmocka_unit_test(the_usual_time_follows_the_disk),
         cmocka_unit_test(a_job_lets_one_call_of_the_wal_finish),
         cmocka_unit_test(a_job_goes_on_beside_a_hung_wal),
+        cmocka_unit_test(a_compaction_pauses_by_its_wait_for_a_processor),
+        cmocka_unit_test(a_compaction_hurries_if_it_is_urgent_or_nobody_writes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

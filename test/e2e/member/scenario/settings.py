@@ -10,6 +10,7 @@ import socket
 import subprocess
 import urllib.request
 
+from background import Background
 from h2 import frame, header
 from harness import BIN, Member, expect, expect_in, free_ports, until
 from metrics import lines, samples
@@ -51,6 +52,31 @@ def a_compaction_goes_by_batches_with_pauses(folder):
     m.start()
     until(lambda: '"msg":"finished scheduled compaction"' in m.whole_log(), "the end of the compaction")
     expect((m.hash_kv()[1], m.ctl("get", "k")), (101, "k\n100\n"))
+
+
+def pauses_beside_a_busy_process(folder, *flags, physical=False, value=b""):
+    pinned = ("taskset", "-c", str(min(os.sched_getaffinity(0))))
+    m = Member(folder, "--compaction-batch-limit=2", *flags, wrap=pinned).start()
+    with Raw(m.endpoint) as raw:
+        expect(raw.put("stays", value).code, 0)
+        for i in range(40):
+            raw.put("k", str(i))
+        busy = Background(folder, [*pinned, "sh", "-c", "echo busy; while :; do :; done"])
+        busy.wait_for("busy")
+        expect(raw.compact(42, physical).code, 0)
+    (line,) = until(lambda: lines(m, "finished scheduled compaction"), "the end of the compaction")
+    busy.kill()
+    m.stop()
+    return line["paused"] != "0s"
+
+
+def a_compaction_yields_a_busy_processor(folder):
+    def pauses(name, *flags, **how):
+        os.mkdir(f"{folder}/{name}")
+        return pauses_beside_a_busy_process(f"{folder}/{name}", *flags, **how)
+    expect(pauses("ordinary"), True)
+    expect(pauses("awaited", physical=True), False)
+    expect(pauses("half", "--quota-backend-bytes=2000000", value=os.urandom(1100000)), False)
 
 
 def a_batch_counts_the_revisions_that_stay(folder):
@@ -295,6 +321,8 @@ def add(tap):
         tap.case(f"settings: {name}", run)
     tap.long_case("settings: a compaction goes by batches, with pauses",
                   a_compaction_goes_by_batches_with_pauses)
+    tap.long_case("settings: a compaction yields a busy processor, unless it is urgent",
+                  a_compaction_yields_a_busy_processor)
     tap.long_case("settings: .snap files are purged periodically",
                   snap_files_are_purged_periodically)
     tap.long_case("settings: half a header is dropped in seconds", half_a_header_is_dropped)
