@@ -402,6 +402,7 @@ $(LONG_RUNS:%=%-now):
 	    $(filter $(BUILT_RELEASE),$(RELEASES)) $(sort $(foreach p,$(CHOSEN),$(call needs,$(p)) $($(p)_LONG_NEEDS)))
 	@$(RUN) --long --record $(LEDGER) --system $(SYSTEM) --seeds '$(SEED_KINDS)' \
 	    --build-began $(shell date +%s%N) \
+	    $(if $(SINCE),--since '$(SINCE)') $(if $(STATUS),--status) \
 	    $(if $(MINUTES),--minutes '$(MINUTES)') --jobs $$(($(JOBS) + 1)) --case-jobs $$((4 * $(JOBS))) \
 	    --first '$(FIRST_PARTS)' --alone '$(ALONE)' --filler '$(FILLERS)' \
 	    --search-only '$(SEARCH_PARTS)' \

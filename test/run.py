@@ -154,6 +154,8 @@ class Suite:
         self.failed_seeds = set()
         self.waiting = 0  # cases of the queue that have no result yet
         self.changed = None  # a source that was edited during the run
+        self.commits = set()  # at which its cases have passed
+        self.flaky = []  # cases that have failed and then passed with the same inputs
 
     def fail(self, what, noise):
         self.failed += 1
@@ -175,9 +177,14 @@ class Suite:
             print(f"{self.name}: {self.passed} passed, {self.failed} failed, {len(self.skipped)}"
                   f" skipped ({self.seconds:.1f} s, {self.cpu_seconds:.1f} s of CPU)", flush=True)
 
+    def is_empty(self):
+        return not (any(counts(self)) or self.waiting)
+
     def verdict(self):
         if self.failed:
             return "FAILED"
+        if self.flaky:
+            return "FLAKY"
         if self.changed:
             return "run again"
         if self.skipped or self.waiting:
@@ -403,6 +410,10 @@ class LongRun:
                      for suite, command in commands]
         self.taken = set()  # the names of the cases that this run has queued or found recorded
         self.logged = set()  # the suites whose logs it has begun
+        self.commit = inputs.commit()
+        self.earlier = inputs.commits_since(options.since) if options.since else []
+        if options.since and not self.earlier:
+            sys.exit(f"{options.since} is not a commit in the history of HEAD")
         self.signal = None
         self.began = self.told = time.monotonic()
 
@@ -420,6 +431,10 @@ class LongRun:
         with LOCK:
             return job.cases(seed, listing, self.ledger)
 
+    def recorded_pass(self, case):
+        return (self.ledger.passed(case.name, case.key)
+                or self.ledger.passed_earlier(case.name, case.setup, self.earlier))
+
     def tasks_of(self, job, seed, is_search):
         """Takes the cases that are due with `seed`, and those that have failed with any seed."""
         suite, tasks = self.suites[job.part], []
@@ -433,8 +448,9 @@ class LongRun:
                 if case.name in self.taken or not (wanted or case.has_failed):
                     continue
                 self.taken.add(case.name)
-                if earlier := resumes and self.ledger.passed(case.name, case.key):
+                if earlier := resumes and self.recorded_pass(case):
                     with LOCK:
+                        suite.commits.add(earlier["commit"])
                         suite.passed += earlier["passed"]
                         suite.seconds += earlier["seconds"]
                 else:
@@ -450,8 +466,10 @@ class LongRun:
         suite.waiting -= 1
         if failed:
             suite.failed_seeds.add(case.name.seed)
+        elif passed:
+            suite.commits.add(self.commit)
         if failed or not (skipped or changed):
-            self.ledger.write(case.name, case.key, passed, failed, seconds)
+            self.ledger.write(case.name, case.key, passed, failed, seconds, case.setup, self.commit)
 
     def judge_cases(self, suite, task, outcome):
         """A case fails if its process ends in it. If the process fails later, all its cases do."""
@@ -513,16 +531,28 @@ class LongRun:
             self.suites[task.job.part].commands += 1
             self.suites[task.job.part].waiting += len(task.cases)
         print(f"seed {seed}: {sum(len(task.cases) for task in tasks)} cases to run", flush=True)
+        if self.options.status:
+            self.count_failures(tasks)
+            return False
         empty_logs({task.job.part for task in tasks} - self.logged, self.options)
         self.logged.update(task.job.part for task in tasks)
         workers.run_queue(self.run_task, plan.ordered(tasks, deadline < math.inf),
-                          self.options.jobs, self.options.case_jobs, lambda: self.goes_on(deadline))
+                          self.options.jobs, self.options.case_jobs or 1,
+                          lambda: self.goes_on(deadline))
         return bool(tasks)
+
+    def count_failures(self, tasks):
+        """Counts the recorded failures as if their cases had run."""
+        for task in tasks:
+            suite = self.suites[task.job.part]
+            for case in task.cases if task.has_failed else ():
+                suite.fail(f"{case.name.case or task.command}: with seed {task.seed}", [])
+                suite.waiting -= 1
 
     def run_fixed(self):
         self.run_seed(self.options.environment["SEED"], False)
         for suite in () if self.signal else self.suites.values():
-            if not any(counts(suite)) and suite.name not in self.options.search_only:
+            if suite.is_empty() and suite.name not in self.options.search_only:
                 suite.fail("ran no case", [])
 
     def search(self):
@@ -549,22 +579,23 @@ class LongRun:
         if self.signal:
             self.print_table()
             sys.exit(128 + self.signal)
-        if not any(any(counts(suite)) for suite in self.suites.values()):
+        if all(suite.is_empty() for suite in self.suites.values()):
             sys.exit("no case has run: none of these parts has one that depends on the seed")
 
     def print_table(self):
         for name in sorted(filter(self.ledger.was_repeated, self.taken)):
-            print(f"passed only when repeated: {name.part}: {name.case or 'a whole program'}")
+            self.suites[name.part].flaky.append(name.case or "a whole program")
         for name in sorted(self.ledger.failures() - self.taken):
             if name.part in self.suites:
                 print(f"failed with seed {name.seed}, and not replayed under these settings:"
                       f" {name.part}: {name.case or 'a whole program'}")
-        row = "{:<28}{:<12}{:>7}{:>7}{:>9}{:>9}".format
-        print(row("part", "result", "passed", "failed", "not run", "minutes"))
+        row = "{:<28}{:<12}{:>7}{:>7}{:>9}{:>9}  {}".format
+        print(row("part", "result", "passed", "failed", "not run", "minutes", "passed at"))
         for s in self.suites.values():
-            if any(counts(s)) or s.waiting:
+            if not s.is_empty():
+                commits = sorted(re.sub(r"^(\w{8})\w*", r"\1", each) for each in s.commits)
                 print(row(s.name, s.verdict(), s.passed, s.failed, len(s.skipped) + s.waiting,
-                          f"{s.seconds / 60:.1f}"))
+                          f"{s.seconds / 60:.1f}", " ".join(commits)))
         print(f"this run took {(time.monotonic() - self.began) / 60:.1f} minutes", flush=True)
 
 
@@ -692,6 +723,9 @@ def main():
     if incomplete:
         print("not green: the skipped cases above name what they need")
     for suite in suites:
+        for case in suite.flaky:
+            print(f"not green: passed only when repeated: {suite.name}: {case}")
+        incomplete = incomplete or suite.flaky or suite.waiting
         if suite.changed:
             print(f"not green: run {suite.name} again: {suite.changed} has changed during the run")
             incomplete = True

@@ -10,6 +10,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import subprocess
 import time
 from pathlib import Path
@@ -28,6 +29,7 @@ STAMP_OR_COMMENT = re.compile(rb"^(VERSION :=|#).*\n", re.M)
 NOT_NARROWING = re.compile(r"KINDS|CC|CFLAGS|LDFLAGS|SHARED|ETCD.*|UPSTREAM.*|GOFAIL_.*|RELEASES"
                            r"|ROBUSTNESS_TESTS|KUBERNETES|S3_PROGRAMS|LAZYFS|PACKAGING_FILES|FAILPOINTS_BIN")
 NOT_PATHS = ("CASE", "CASES", "STORY")
+EDITED = "+edits"  # follows the commit of a tree that differs from it
 
 
 def digest(*facts):
@@ -101,9 +103,22 @@ def edited_since(time_ns):
 
 
 @functools.cache
-def committed_files():
-    return subprocess.run("git --git-dir=.git rev-parse 'HEAD^{tree}'", shell=True, check=False,
-                          capture_output=True, text=True).stdout
+def git(arguments):
+    """Returns the words that git prints; a source archive has none."""
+    return subprocess.run(f"git --git-dir=.git {arguments}", shell=True, check=False,
+                          capture_output=True, text=True).stdout.split()
+
+
+def commit():
+    return "".join(git("rev-parse HEAD")) + (EDITED if git("status --porcelain") else "")
+
+
+def commits_since(first):
+    """Returns the commits from HEAD back to `first`, or none if it is not in HEAD's history."""
+    first = git(f"rev-parse --quiet --verify {shlex.quote(first)}'^{{commit}}'")
+    if not first or git(f"merge-base HEAD {first[0]}") != first:
+        return []
+    return git(f"rev-list --topo-order --ancestry-path {first[0]}..HEAD") + first
 
 
 @functools.cache
@@ -157,7 +172,7 @@ class Code:
         self.paths = (used | shared_by_all(not suite.startswith(HAS_NO_COMMANDS))
                       | {path for path in tree() if path.startswith(quoted)})
         self.digest = digest({path: source_hash(path, whole) for path in self.paths},
-                             whole and committed_files())
+                             whole and git("rev-parse 'HEAD^{tree}'"))
 
     def reached(self, roots):
         found, waiting = set(roots), list(roots)

@@ -23,11 +23,15 @@ NOT_INPUTS_OF_A_CASE = ("CASE", "KINDS")
 @dataclasses.dataclass
 class Case:
     name: Name
-    key: str
+    setup: str  # a hash of the settings and the system
     code: inputs.Code
     alone: bool
     seconds: float
     has_failed: bool
+
+    @property
+    def key(self):
+        return inputs.digest(self.code.digest, self.setup)
 
 
 @dataclasses.dataclass
@@ -90,11 +94,11 @@ class Job:
         self.scope = inputs.digest(inputs.narrowing(self.settings))
         self.parallel = True
 
-    def key(self, code, kind):
+    def setup(self, kind):
         reads = {"SHARED": kind == "golden",
                  "PACKAGING_FILES": self.program.startswith("test/release/")}
         settings = {name: value for name, value in self.settings.items() if reads.get(name, True)}
-        return inputs.digest(code.digest, inputs.of_settings(settings), self.options.system)
+        return inputs.digest(inputs.of_settings(settings), self.options.system)
 
     def modules_among(self, files):
         return frozenset(path for path in map(os.path.relpath, files) if path != self.program
@@ -109,7 +113,7 @@ class Job:
             name = Name(self.part, self.digest, self.scope, title, seed)
             code = inputs.code(self.program, self.modules_among(files), others)
             unknown = UNKNOWN_CASE_S if self.lists else UNKNOWN_PROGRAM_S
-            found.append(Case(name, self.key(code, kind), code,
+            found.append(Case(name, self.setup(kind), code,
                               kind == "timing" or self.part in self.options.alone,
                               ledger.seconds.get((self.digest, title), unknown),
                               ledger.has_failed(name)))

@@ -195,13 +195,57 @@ def only_the_suites_of_a_release_depend_on_the_commit_and_its_files(folder):
     expect(parts(PACKAGING_FILES="build/release"), "b")
 
 
-def a_pass_after_a_failure_with_the_same_inputs_is_named(folder):
+def commit(folder, path):
+    """Commits a new file. Returns the commit as the table shows it."""
+    write(f"{folder}/.gitignore", "build\n__pycache__\n")
+    write(f"{folder}/{path}", "new")
+    return call("sh", "-ec", "git init -q; git add .; git -c user.name=a -c user.email=a@b commit"
+                " -qm a; git rev-parse HEAD", cwd=folder, env={"GIT_CONFIG_GLOBAL": os.devnull})[:8]
+
+
+def table(folder, *options, **how):
+    """Returns the result of each part, and the commits at which its cases have passed."""
+    said = output(folder, *options, **how)
+    return re.findall(r"^[ab]  +(\w+(?: run)?) [ \d]+\.\d  (.*)", said, re.M)
+
+
+def after_a_fix_only_the_failed_part_is_repeated(folder):
+    python_suite(folder)
+    first = commit(folder, "libcore/x.c")
+    write(f"{folder}/build/fails/r", "")
+    output(folder, code=1)
+    os.remove(f"{folder}/build/fails/r")
+    fix = commit(folder, "libcore/fix.c")
+    expect(table(folder, f"--since={first}", "--status", code=1),
+           [("FAILED", ""), ("passed", first)])
+    expect(table(folder, "--status", code=1), [("FAILED", ""), ("not run", "")])
+    expect(ran(folder), [])
+    expect(table(folder, f"--since={first}"), [("passed", fix), ("passed", first)])
+    expect(sorted(dict(ran(folder))), [*"pqr"])
+    commit(folder, "libcore/another.c")
+    expect(table(folder, f"--since={first}", "--status"), [("passed", fix), ("passed", first)])
+    expect(names(folder, f"--since={fix}"), "b")
+
+
+def an_earlier_pass_needs_a_commit_and_the_same_system(folder):
+    for name in "ab":
+        suite(folder, name, PASSES)
+    first = commit(folder, "libcore/x.c")
+    expect(names(folder, "--since=unknown", code=1), "")
+    write(f"{folder}/libcore/uncommitted.c", "")
+    expect(table(folder), [("passed", f"{first}+edits")] * 2)
+    for number, (options, parts) in enumerate((([], "ab"), ([], ""), (["--system=other"], "ab"))):
+        commit(folder, f"libcore/{number}.c")
+        expect(names(folder, f"--since={first}", *options), parts, number)
+
+
+def a_pass_after_a_failure_with_the_same_inputs_is_not_green(folder):
     python_suite(folder)
     write(f"{folder}/build/fails/r", "")
     output(folder, code=1)
     os.remove(f"{folder}/build/fails/r")
     for _ in range(2):
-        expect(re.findall(r"^passed only when repeated: (.*)", output(folder), re.M), ["a: r"])
+        expect(re.findall(r"passed only when repeated: (.*)", output(folder, code=1)), ["a: r"])
     write(f"{folder}/libcore/fix.c", "")
     expect("when repeated" in output(folder), False)
 
@@ -222,14 +266,14 @@ def a_failed_case_keeps_its_seed_and_runs_first(folder):
 def a_narrower_run_does_not_clear_a_failure(folder):
     suite(folder, "a", PASSES)
     suite(folder, "b", """echo 1..2; echo ok 1
-        if [ -n "$STORIES" ] || [ -e build/fixed ]; then echo ok 2
+        if [ -n "$STORIES" ] || [ -e test/upstream/b/fixed ]; then echo ok 2
         elif [ -z "$ETCD_PEER" ]; then echo 'ok 2 # SKIP needs ETCD_PEER'
         else echo not ok 2; fi""")
     run(folder, code=1, SEED="7", ETCD_PEER="etcd")
     expect_in("failed with seed 7, and not replayed under these settings: b:",
               output(folder, SEED="7", ETCD_PEER="etcd", STORIES="1"))
     run(folder, code=1, SEED="7")
-    write(f"{folder}/build/fixed", "")
+    write(f"{folder}/test/upstream/b/fixed", "")
     for seeds in ([("b", "7"), ("a", "1"), ("b", "1")], []):
         run(folder, ETCD_PEER="etcd")
         expect(ran(folder), seeds)
@@ -253,7 +297,7 @@ def a_case_whose_process_ends_fails_alone(folder):
     write(f"{folder}/build/dies/q", "")
     expect_in("not ok - a: q: its process has ended", output(folder, code=1))
     os.remove(f"{folder}/build/dies/q")
-    expect(names(folder), "qr")
+    expect(names(folder, code=1), "qr")
 
 
 def a_hung_case_ends_after_four_times_its_recorded_duration(folder):
@@ -417,15 +461,15 @@ def a_search_and_its_replay_have_the_large_size(folder):
     sizes = f"{ROOT}/test/lib/sizes.py"
     expect(call(sizes, "1", "2", "3", env={"LONG": "", "SEED": "7"}), "1\n")
     suite(folder, "a", f'''echo 1..1; size=$({sizes} 1 2 3); echo size $size >>build/ran
-        [ $size = 2 ] || [ -e build/fixed ] && echo ok 1 || echo not ok 1''', draws=True)
+        [ $size = 2 ] || [ -e test/upstream/a/fixed ] && echo ok 1 || echo not ok 1''', draws=True)
     suite(folder, "b", PASSES)
 
     def sizes_of(*options, **more):
         output(folder, *options, **more)
         return sorted(size for name, size in ran(folder) if name == "size")
     expect(sizes_of("--seeds=fixed fresh", code=1), ["2", "3"])
-    write(f"{folder}/build/fixed", "")
-    expect(sizes_of(), ["3"], "the release check replays the failure")
+    write(f"{folder}/test/upstream/a/fixed", "")
+    expect(sizes_of(), ["2", "3"], "the release check replays the failure")
 
 
 def a_search_finds_modules_that_are_imported_by_a_computed_name(folder):
@@ -474,11 +518,11 @@ def the_release_and_the_search_have_all_parts(folder):
 
 def the_release_replays_a_failure_of_the_search(folder):
     suite(folder, "a", PASSES)
-    suite(folder, "b", "echo 1..1; [ -e build/fixed ] && echo ok 1 || echo not ok 1")
+    suite(folder, "b", "echo 1..1; [ -e test/upstream/b/fixed ] && echo ok 1 || echo not ok 1")
     run(folder, "--seeds=fixed fresh", "--search-only=b", code=1)
     seed = dict(ran(folder))["b"]
     expect(run(folder, "--search-only=b", code=1)[0], {"b": seed})
-    write(f"{folder}/build/fixed", "")
+    write(f"{folder}/test/upstream/b/fixed", "")
     expect([run(folder, "--search-only=b")[0] for _ in range(2)], [{"b": seed}, {}])
 
 
@@ -495,7 +539,7 @@ def add(tap):
     expect(names(folder, code=1), "bqxy", "a narrower run does not stand for the whole")
     call("python3", "test/upstream/a/run", cwd=folder, code=1, env={**UNSET, "SEED": "1"})
     os.remove(f"{folder}/build/fails/y")
-    expect(output(folder).splitlines()[-1], "7 passed, 0 failed, 0 skipped")
+    expect(output(folder, code=1).splitlines()[-1], "7 passed, 0 failed, 0 skipped")
     expect(ran(folder), [("y", "1")])
 
 
@@ -542,11 +586,12 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         the_release_and_the_search_have_all_parts, a_smaller_size_does_not_stand_for_the_whole,
         a_source_that_is_edited_during_the_build_ends_the_run,
         only_the_suites_of_a_release_depend_on_the_commit_and_its_files,
-        a_pass_after_a_failure_with_the_same_inputs_is_named,
+        a_pass_after_a_failure_with_the_same_inputs_is_not_green,
         a_search_and_its_replay_have_the_large_size, the_release_replays_a_failure_of_the_search,
         each_program_of_a_suite_is_resumed_alone, a_filler_runs_beside_a_first_part_that_is_alone,
         a_filler_runs_beside_no_other_case_that_is_alone,
-        a_search_finds_modules_that_are_imported_by_a_computed_name)
+        a_search_finds_modules_that_are_imported_by_a_computed_name,
+        an_earlier_pass_needs_a_commit_and_the_same_system)
 
 
 def add(tap):
