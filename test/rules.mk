@@ -104,7 +104,7 @@ $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
 # UBSan's object-size check, but only in the test's own code: the library keeps its flags.
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 --param=asan-instrumentation-with-call-threshold=0
 
-unit_bins = $(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS))
+unit_bins = $(filter %$(T:%=/%),$(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS)))
 .PHONY: unit units
 units: $(unit_bins)
 unit: units
