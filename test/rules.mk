@@ -50,6 +50,8 @@ TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
 # Debian 12's mold is faster still, but can hang, or write a program that does not load.
 LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v ld.gold),-fuse-ld=gold)))
+# A fixed address saves a third of that time, and a fifth of each start of such a program.
+LDFLAGS_ALL += $(if $(findstring address,$(SANITIZE)),-no-pie)
 export PYTHONPATH := $(CURDIR)/test/lib
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
@@ -200,12 +202,15 @@ LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_C = PKG_CFLAGS='$(PKG_CFLAGS)' test/lint/lint.py
 LINT_JOBS = lint="$(LINT_C) --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
     lint=test/lint/sentences.py lint="$(LINT_ENV) test/lint/test_new.py" \
-    lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt go-vet" \
-    lint="$(LINT_ENV) test/lint/new.py"
-# clang-tidy on the lines that were added to exempt files takes too long for the gate.
-LONG_PARTS += tidy-added
+    lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt" \
+    lint="$(LINT_ENV) test/lint/new.py columns ruff mypy gofmt moved"
+# The slow linters. The gate runs two of them, on the files that have changed since the last release.
+RECENT_LINT_JOB = lint="$(LINT_ENV) test/lint/new.py --since $(RELEASE_COMMIT) clang-tidy shellcheck"
+LONG_PARTS += tidy tidy-added
+tidy_NEEDS = $(RUFF)
+tidy_JOBS = tidy="$(LINT_ENV) test/lint/new.py clang-tidy shellcheck go-vet"
 tidy-added_NEEDS = $(RUFF)
-tidy-added_JOBS = tidy-added="$(LINT_ENV) test/lint/new.py --added clang-tidy" \
+tidy-added_JOBS = tidy-added="$(LINT_ENV) test/lint/new.py --added clang-tidy go-vet" \
     tidy-added="$(LINT_ENV) LONG=1 CASE='added lines' test/lint/test_new.py"
 # What differs from the branch that this one follows, or from the last commit if there is none.
 CHANGED = $(wildcard $(shell base=$$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD); \
@@ -219,14 +224,14 @@ LLVM_14 := $(CURDIR)/build/tools/llvm
 export PATH := $(LLVM_14)/clang_format/data/bin:$(LLVM_14)/clang_tidy/data/bin:$(PATH)
 $(RUFF): test/lint/requirements.txt
 	@rm -rf build/tools && python3 -m venv build/tools
-	@build/tools/bin/pip install -q --retries 10 -r $<
+	@build/tools/bin/pip install -q --no-compile --retries 10 -r $<
 	@[[ $$(clang-format --version) = *'version 14.'* ]] || build/tools/bin/pip install -q --retries 10 \
 	    --target $(LLVM_14) clang-format==14.0.6 clang-tidy==14.0.6
 	@touch $@
 
 .PHONY: lint lint-changed tidy format
 lint: $(LINT_NEEDS)
-	@$(RUN) $(tidy-added_JOBS) $(LINT_JOBS)
+	@$(RUN) $(tidy_JOBS) $(tidy-added_JOBS) $(LINT_JOBS)
 LINT_CHANGED_JOBS = lint="$(LINT_ENV) test/lint/new.py --only $(F)" \
     lint="$(LINT_ENV) test/lint/new.py --added --only $(F)" \
     lint="$(LINT_C) layers banned reserved headers size format text --only $(F)"
@@ -288,16 +293,17 @@ $(CURDIR)/build/releases/%:
 	@mv $@.source/build/gcc/bin $@ && rm -rf $@.source
 
 # ---- the gates ----------------------------------------------------------------------------------
-# The longest suites start first, so that the jobs end together.
+# The suites that are long, or cannot run their cases side by side, start first, so that the jobs end
+# together.
 SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
-SLOW_SUITES := $(filter $(SHORT_SUITES),cli cluster fault interop scenario utl)
+SLOW_SUITES := $(filter $(SHORT_SUITES),cluster cli docs store scenario overload packaging scripts proxy)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
 CHECK_NEEDS = $(LINT_NEEDS) all docs test-programs asan-units $(PLAIN_UNITS) \
     $(foreach s,$(CHECK_SUITES),$(call needs,$(s)))
 
-# Tests of real processes wait for a third of their time, so one job more than JOBS runs. The lint
-# has no deadlines, and takes the CPU time that is still idle.
+# Tests of real processes wait for three quarters of their time, so more jobs than JOBS run. The lint
+# has no deadlines, and takes the CPU time that is still idle. After that, further cases take it.
 .PHONY: check check-now check-build $(LONG_RUNS) $(LONG_RUNS:%=%-now)
 check-build: $(filter-out $(ASAN_TARGETS),$(CHECK_NEEDS))
 # The suites that need no sanitized program run while those are built.
@@ -308,10 +314,11 @@ check $(LONG_RUNS):
 	+@$(SUBMAKE) $@-now
 check-now:
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror PROGRESS=1 DEBUG_INFO=-g1 check-build
-	@$(RUN) --jobs $$(($(JOBS) + 1)) --gate --kinds 'plain timing' --background lint \
+	@SLOW_CASES=$(CURDIR)/test/slow $(RUN) --jobs $$((2 * $(JOBS) + 1)) --case-jobs 4 \
+	    --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
-	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(LINT_JOBS) \
+	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(RECENT_LINT_JOB) $(LINT_JOBS) \
 	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS)) \
 	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)) $(PLAIN_UNITS))
 

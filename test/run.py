@@ -51,6 +51,7 @@ HUNG_FACTOR, HUNG_MIN_S = 4, 600
 UNRECORDED_TIMEOUT_S = 3600  # with the fixed seed
 PROGRESS_S, LONG_PROGRESS_S = 60, 300
 POLL_S = 1
+BACKGROUND_JOBS = 2  # so the lint runs beside the build, and is not left to run alone at the end
 SHOWN_LINES, TOLD_LINES = 80, 12
 # Variables that select cases, sizes, seeds or other programs. The gate does not inherit them.
 SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|LEASES"
@@ -356,7 +357,7 @@ def run(suite, command, options):
                 suite.fail("its programs did not build", [])
             suite.end_command()
         return
-    outcome = observe(suite, command, options)
+    outcome = observe(suite, command, options, CASE_JOBS=options.case_jobs)
     with LOCK:
         judge(suite, command, outcome, options)
         if suite.failed:
@@ -384,7 +385,7 @@ def run_commands(commands, options):
         suite.commands += 1
     empty_logs({suite.name for suite, _ in commands}, options)
     with (concurrent.futures.ThreadPoolExecutor(options.jobs) as pool,
-          concurrent.futures.ThreadPoolExecutor(1) as background):
+          concurrent.futures.ThreadPoolExecutor(BACKGROUND_JOBS) as background):
         options.built = background.submit(build, options)
         pools = {options.background: background}
         futures = {pools.get(suite.name, pool).submit(run, suite, command, options): suite for
@@ -640,6 +641,8 @@ def environment_for(options):
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--jobs", type=int, default=1, help="commands that run at a time")
+    parser.add_argument("--case-jobs", type=int,
+                        help="cases that may run at a time while a core is idle")
     parser.add_argument("--kinds", help="set KINDS, which test/lib/kinds.py explains")
     parser.add_argument("--not-run", action="append", default=[], metavar="SUITE=REASON",
                         help="report a suite that cannot run here")
@@ -648,8 +651,8 @@ def parse_options():
     parser.add_argument("--gate", action="store_true", help="ignore the caller's test settings")
     parser.add_argument("--long", action="store_true", help="set LONG=1, and SEED if it is unset")
     parser.add_argument("--background", metavar="SUITE",
-                        help="run its commands beside the jobs, in turn and at a low priority")
-    parser.add_argument("--build", metavar="COMMAND", help="run it first in the background")
+                        help="run its commands beside the jobs, at a low priority")
+    parser.add_argument("--build", metavar="COMMAND", help="run it in the background")
     parser.add_argument("--late", type=str.split, default=[], metavar="SUITES",
                         help="these start last, and only after --build has succeeded")
     parser.add_argument("--logs", metavar="DIR", help="keep all output in DIR/SUITE.log")
@@ -660,10 +663,11 @@ def parse_options():
                        help="a result holds only for a system with the same description")
     queue.add_argument("--build-began", type=int, default=math.inf, metavar="NS",
                        help="stop at once if a source has changed since that time of day")
+    queue.add_argument("--since", metavar="COMMIT", help="a pass at this commit or a later one"
+                       " holds although the sources have changed, unless its part has failed since")
+    queue.add_argument("--status", action="store_true", help="print the table, and run nothing")
     queue.add_argument("--hung-min", type=float, default=HUNG_MIN_S, metavar="SECONDS",
                        help="a case may take this long, however short its recorded passes")
-    queue.add_argument("--case-jobs", type=int, default=1,
-                       help="cases that may run at a time while a core is idle")
     queue.add_argument("--seeds", type=str.split, default=["fixed"], metavar="'fixed fresh'",
                        help="fixed runs all cases; fresh runs those that depend on the seed")
     queue.add_argument("--minutes", type=float,

@@ -15,10 +15,10 @@ def add_file(tap, path, kind="plain", prefix="", **env):
                 env={"BATS_TEST_NAME_PREFIX": prefix, **env})
 
 
-def add_files(tap, folder):
+def add_files(tap, folder, **env):
     for path in sorted(glob.glob(f"{folder}/*.bats")):
         golden = re.findall(r"^# bats (file|test)_tags=.*golden", Path(path).read_text(), re.M)
         if "file" not in golden:
-            add_file(tap, path)
+            add_file(tap, path, **env)
         if golden:
-            add_file(tap, path, "golden", "golden: ")
+            add_file(tap, path, "golden", "golden: ", **env)

@@ -144,7 +144,9 @@ class Tap:
         if LONG and os.environ.get("SANITIZED") == "0":
             expect(sanitizers.stale_patterns([case[0] for case in self.cases]), [],
                    "patterns of test/unsanitized that match no case")
-        chosen = self.chosen(only)
+        expect(sorted(kinds.slow_cases() - {case[0] for case in self.cases}), [],
+               "names in test/slow that no case has")
+        chosen = [case for case in self.chosen(only) if case[0] not in kinds.slow_cases()]
         if queued.is_asked():
             queued.serve([*(self.for_queue(*case) for case in chosen), *self.programs],
                          self.parallel, set().union(*self.added_by.values()))
@@ -162,7 +164,7 @@ class Tap:
             return run_case(index + 1, *chosen[index])
 
         if jobs > 1:
-            import workers  # slow to import, and the gate does not need it
+            import workers  # slow to import
             passed = workers.run_all(run_one, names, jobs)
         else:
             passed = all([*map(run_one, range(len(names)))])
@@ -172,6 +174,7 @@ class Tap:
 def run_case(number, name, run, arguments):
     """Prints the result; returns False if the case has failed."""
     folder, began, passed = tempfile.mkdtemp(prefix="etcd-test-"), time.monotonic(), True
+    cpu_before = sum(os.times()[:4])
     measures = sanitizers.builds_of(name) or kinds.kind_of(run, *arguments) == "timing"
     try:
         with sanitizers.watching(folder, RUNNING, perturbs=not measures):
@@ -188,8 +191,9 @@ def run_case(number, name, run, arguments):
         end_all()
         release_ports()
         shutil.rmtree(folder, ignore_errors=True)
-    if time.monotonic() - began >= 1:
-        print(f"# case {number} took {time.monotonic() - began:.1f} s", flush=True)
+    seconds, cpu_seconds = time.monotonic() - began, sum(os.times()[:4]) - cpu_before
+    if seconds >= 1 or cpu_seconds >= 0.2:
+        print(f"# case {number} took {seconds:.1f} s, {cpu_seconds:.1f} s of CPU", flush=True)
     return passed
 
 

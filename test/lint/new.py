@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """Linters for new code: clang-tidy, the column limit, ruff, mypy, shellcheck, gofmt and go vet.
 
-Usage: new.py [--root DIR] [--added [--base COMMIT]] [CHECK...] [--only FILE...]
+Usage: new.py [--root DIR] [--added [--base COMMIT]] [--since COMMIT] [CHECK...] [--only FILE...]
        new.py --record-moves
 
 A file is new unless test/lint/exempt lists it (it is older than these linters) or test/lint/moved
 does (its code was moved out of such a file). --added checks those other files instead, and reports
 only the findings on lines that were added since the base commit. It needs that commit, and so does
---record-moves, which updates the second list.
+--record-moves, which updates the second list. --since leaves out the files that are
+the same as in that commit, unless .clang-tidy has changed.
 $RUFF names ruff, with mypy beside it, and $TIDY_FLAGS holds the compiler flags.
 Output is TAP.
 """
@@ -120,6 +121,14 @@ def added_lines(base, only):
             added[path] = {number for number, line in lines if number in changed[path]
                            and (line not in old or len(line) < TELLING_LINE_LENGTH)}
     return {path: numbers for path, numbers in added.items() if numbers}
+
+
+def unchanged_files(commit):
+    if not has_commit(commit):
+        return set()
+    changed = set(git("diff", "--name-only", "--no-renames", commit).split("\n"))
+    old = set(git("ls-tree", "-r", "--name-only", commit).split("\n"))
+    return set() if ".clang-tidy" in changed else old - changed
 
 
 def is_checked(paths, path, number):
@@ -274,6 +283,7 @@ def main():
     parser.add_argument("--only", nargs="*")
     parser.add_argument("--added", action="store_true")
     parser.add_argument("--base", default=BASE_COMMIT)
+    parser.add_argument("--since")
     parser.add_argument("--record-moves", action="store_true")
     parser.add_argument("checks", nargs="*")
     args = parser.parse_args()
@@ -289,6 +299,8 @@ def main():
         print(f"1..1\nok 1 - added lines # SKIP needs commit {args.base} of the git history, so no"
               " file in test/lint/exempt or test/lint/moved was checked")
         return 0
+    for path in unchanged_files(args.since) if args.since else ():
+        paths.pop(path, None)
     where = " on added lines" if args.added else ""
     print(f"1..{len(names)}")
     for number, name in enumerate(names, 1):

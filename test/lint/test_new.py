@@ -126,6 +126,19 @@ def a_moved_line_is_not_added(folder):
     expect_in("c.c:2: 200", lint_added(folder, "columns", {"c.c": old + new}, **lists)[1])
 
 
+def clang_tidy_can_leave_out_unchanged_files(folder):
+    def reported(files, since="HEAD"):
+        said = lint(folder, "clang-tidy", files, f"--since={since}")[1]
+        return "".join(sorted(set(re.findall(r"(\w)\.c:\d+:", said))))
+
+    wrong = C.replace("a == 1", "a == a")
+    commit(folder, {"a.c": wrong, "b.c": C})
+    expect(reported({"b.c": wrong, "c.c": wrong}), "bc")
+    expect(reported({}, since="unknown"), "abc")
+    commit(folder, {".clang-tidy": ""})
+    expect(reported({".clang-tidy": "# Other checks."}), "abc")
+
+
 def without_go_its_checks_are_skipped(folder):
     os.mkdir(f"{folder}/empty")
     write(folder, {"test/x/x.go": "package x\n", "test/x/go.mod": "module x\n\ngo 1.19\n"})
@@ -193,6 +206,7 @@ for added in ADDED:
     add = tap.long_case if added[0] in ("clang-tidy", "gofmt", "go-vet") else tap.case
     add(f"{added[0]} checks only the added lines of an exempt file", catches_on_added_lines, *added)
 for case in (a_moved_line_is_not_added, an_unparsed_file_is_reported,
+             clang_tidy_can_leave_out_unchanged_files,
              without_history_it_reports_what_it_left_out, without_go_its_checks_are_skipped):
     tap.case(case.__name__.replace("_", " "), case)
 tap.case("code that was moved out of an exempt file is exempt", moved_code_is_exempt)

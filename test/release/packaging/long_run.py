@@ -369,8 +369,8 @@ harness.main(tap)
 
 
 def the_cases_of_a_suite_run_in_parallel(folder):
-    said = call(f"{ROOT}/test/run.py", f"a=python3 {write(f'{folder}/build/cases', CASES)}",
-                cwd=folder, code=1, env={**UNSET, "CASE_JOBS": "2"})
+    said = call(f"{ROOT}/test/run.py", "--gate", "--case-jobs=2",
+                f"a=python3 {write(f'{folder}/build/cases', CASES)}", cwd=folder, code=1)
     expect(said.splitlines()[-1], "3 passed, 2 failed, 0 skipped", said)
     expect_in("seen here", said)
     expect_in("not ok - a: dies", said)
@@ -442,6 +442,19 @@ def the_gate_reports_the_golden_part_as_not_run(folder):
     expect(re.findall(r"^(\w): (\d) passed", said, re.M), [("a", "0"), ("b", "1"), ("c", "0")])
     expect_in("golden: not run: no data", said)
     expect(said.splitlines()[-1], "1 passed, 2 failed, 0 skipped")
+
+
+def the_gate_leaves_out_the_slow_cases(folder):
+    def run_with(*lines, code=0):
+        write(f"{folder}/build/ran", "")
+        said = call(f"{ROOT}/test/run.py", "--gate", "a=python3 test/upstream/a/run", cwd=folder,
+                    code=code, env={"SLOW_CASES": write(f"{folder}/slow", "\n".join(lines))})
+        return "".join(dict(ran(folder))), said
+
+    python_suite(folder)
+    write(f"{folder}/test/upstream/a/step.py", STEP.replace('os.environ["SE" + "ED"]', "1"))
+    expect(run_with("test/upstream/a/run", "    q", "test/upstream/b/run", "    p")[0], "pr")
+    expect_in("['gone']", run_with("test/upstream/a/run", "    gone", code=1)[1])
 
 
 def a_search_has_the_cases_that_depend_on_the_seed(folder):
@@ -580,7 +593,8 @@ SHORT = (a_part_runs_again_only_if_what_it_tests_has_changed,
          a_part_that_is_edited_while_it_runs_is_not_recorded,
          only_the_late_suites_wait_for_the_build, the_gate_names_the_suites_that_still_run,
          a_hung_case_ends_after_four_times_its_recorded_duration, a_search_has_durations_of_its_own,
-         a_case_keeps_its_port_when_the_counter_comes_round)
+         a_case_keeps_its_port_when_the_counter_comes_round, the_gate_leaves_out_the_slow_cases,
+         after_a_fix_only_the_failed_part_is_repeated)
 LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_cases_start_first,
         a_search_draws_seeds_until_its_time_is_over, each_case_gets_a_network_of_its_own,
         the_release_and_the_search_have_all_parts, a_smaller_size_does_not_stand_for_the_whole,

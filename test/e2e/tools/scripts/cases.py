@@ -19,7 +19,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 EVERYDAY_JOBS = ("jobs", "transfer", "follow", "traps", "failover")
 
 tap = harness.Tap()
-bats.add_files(tap, HERE)
+# The bats files start etcd-ctl so often that the gate gives them the ordinary one.
+FIRST_IN_PATH = f"{harness.BIN}:" if os.environ.get("SLOW_CASES") else ""
+bats.add_files(tap, HERE, PATH=FIRST_IN_PATH + os.environ["PATH"])
 if not os.environ.get("ETCD_PEER"):
     tap.long_case("upstream: the everyday jobs", lambda _: upstream())
 elif harness.LONG:

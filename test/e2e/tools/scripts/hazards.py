@@ -7,7 +7,7 @@ function gets a directory and the column's name, checks the data, and returns th
     0w, 9w      the same with a warning
     ok          the function returns nothing, as for a command that keeps running
     .           the hazard cannot meet this command; the function's text says which ones it can
-    *           after one cell of each row: the gate runs this cell, and the long form all of them
+    *           after one cell of each row: the short form runs this cell, and the long form all
 
 Give the star to a cheap cell in which the hazard does the most harm. The gate fails if a cell or a
 star is missing, if a hazard has no row, if a command of etcd-ctl is in neither COLUMNS nor OTHERS,
