@@ -10,8 +10,8 @@ RESTORE = "Restoring a cluster"
 PAGES = ("running", "kubernetes", "kubeadm", "security", "backup", "recovery", "monitoring",
          "troubleshooting", "upgrading", "concepts", "sizing", "trial",
          *(f"reference/{name}" for name in ("access", "backups", "commands", "failures", "limits",
-                                            "messages", "offline-tools", "older-releases", "resources",
-                                            "settings")))
+                                            "messages", "offline-tools", "older-releases",
+                                            "resources", "settings")))
 
 def text_of(name):
     return read(f"{ROOT}/doc/{name}.md")
