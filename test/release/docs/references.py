@@ -95,7 +95,8 @@ def section(page, anchor):
 
 def printed_by_sources():
     """Returns the places that today's messages name, as in: see "A heading" in page.md."""
-    sources = "".join(map(read, files(ROOT, "libcore/**/*.[ch]", "cmd/**/*.[ch]")))
+    paths = files(ROOT, "libcore/**/*.[ch]", "libcore/**/*.def", "cmd/**/*.[ch]")
+    sources = "".join(map(read, paths))
     texts = re.sub(r'"\s*\\?\n\s*"', "", sources)
     return [f"{page}#{anchor_of(heading)}"
             for heading, page in re.findall(r'\\"([^"]+)\\" in ([\w/-]+\.md)', texts)]
