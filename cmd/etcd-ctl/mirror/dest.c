@@ -81,7 +81,8 @@ bool mirror_dest_was_restored(struct mirror *m)
     request.history = true;
     arena_init(&arena, &os_heap, SMALL_RESPONSE_BYTES_MAX);
     const Etcdserverpb__StatusResponse *r = ctl_call(m->ctl, &rpc, &request.base, &ignored);
-    if (r != NULL && r->historyid != 0) m->dest_lineage = r->historyid;
+    /* A member that has missed a restore reports its old lineage, and has no leader. */
+    if (r != NULL && r->historyid != 0 && r->leader != 0) m->dest_lineage = r->historyid;
     m->hides_lineage = rpc.rc == E_PERMISSION_DENIED;
     arena_deinit(&arena);
     return before != 0 && before != m->dest_lineage;

@@ -3,7 +3,7 @@ import json
 import os
 import shutil
 
-from cluster import upstream
+from cluster import Cluster, upstream
 from disks import copy_tree, revision
 from harness import BIN, DEADLINE_S, expect, expect_in, until
 from keys import fill
@@ -348,6 +348,30 @@ def a_restored_destination_is_copied_again(folder):
     p.wait_for(values(p.source))
 
 
+def a_member_that_missed_a_restore_causes_no_copy(folder):
+    source, dest = member(folder, "source"), Cluster(folder).start()
+    dest[0].ctl("backup", f"{folder}/backups")
+    initial = ",".join(f"{m.name}={m.peer_url}" for m in dest.members)
+    for m in dest.members:
+        m.kill()
+    for m in dest[:2]:
+        shutil.rmtree(m.data)
+        run("etcd-utl", "snapshot", "restore", f"{folder}/backups", f"--data-dir={m.data}",
+            f"--name={m.name}", f"--initial-cluster={initial}",
+            f"--initial-advertise-peer-urls={m.peer_url}")
+        m.spawn()
+    dest[0].insist("backup", f"{folder}/later")  # which waits for the new lineage
+    dest[2].spawn()
+    until(lambda: '"verdict"' in dest[2].log(), "the verdict")
+    put(source, "a")
+    calls = 'grpc_server_started_total{grpc_method="Status"'
+    before = dest[2].metric(calls)
+    mirror = Background("etcd-ctl", f"--endpoints={source.endpoint}", "make-mirror",
+                        ",".join(m.endpoint for m in dest.members))
+    until(lambda: dest[2].metric(calls) >= before + 2, "two checks at the outdated member")
+    expect("was restored" in mirror.stop()[1], False)
+
+
 def logs_in_at_the_destination(folder):
     p = Pair(folder)
     put(p.source, "a")
@@ -370,6 +394,8 @@ def add(tap):
                  once_waits_for_the_events_of_its_backlog, does_not_read_its_own_writes,
                  a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
+    tap.long_case("mirror: a member that missed a restore causes no copy",
+                  a_member_that_missed_a_restore_causes_no_copy)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
                  a_revision_may_have_a_key_twice):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
