@@ -24,6 +24,28 @@ enum {
 
 /* --- grant and revoke ------------------------------------------------------------------------------ */
 
+static void taken_back(struct rpc_call *c)
+{
+    rpc__fail(c, E_USER_EMPTY);
+}
+
+/* A member that lags may not have known that authentication is on. Having applied the grant, it
+ * does. The revocation is anonymous too, so apply refuses it if a user has attached a key since. */
+static void granted(struct rpc_call *c)
+{
+    struct rpc_wait *w = &c->job.wait;
+    if (w->rc < 0 || w->result->error != 0 || c->token.data != NULL ||
+        rpc__restricted(c) != E_USER_EMPTY) {
+        rpc__applied(c);
+        return;
+    }
+    Etcdserverpb__LeaseRevokeRequest q = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    q.id = w->result->ops[0].lease_id;
+    apply_result_free(w->result);
+    w->result = NULL;
+    rpc__propose(c, RPC_ASK_PROPOSE_REVOKE, RAFT_LEASE_REVOKE, &q.base, taken_back);
+}
+
 void rpc__lease_grant(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
@@ -33,7 +55,7 @@ void rpc__lease_grant(struct rpc_call *c, struct bytes msg)
     while (q->id == LEASE_NONE)
         q->id = (int64_t)(m->next_request_id(m->arg) & INT64_MAX);
     struct rpc_write w = {c, msg, &q->base, RAFT_LEASE_GRANT, .cost = APPLY_COST_LEASE_GRANT};
-    rpc__propose_checked(&w, rpc__check_grant(&w));
+    rpc__propose_checked(&w, rpc__check_grant(&w), granted);
 }
 
 void rpc__lease_revoke(struct rpc_call *c, struct bytes msg)

@@ -21,7 +21,7 @@ enum {
     MOVED_READ_STEPS = 64 /* the same on a worker, where each may wait for the disk */
 };
 
-static void applied(struct rpc_call *c)
+void rpc__applied(struct rpc_call *c)
 {
     struct rpc_wait *w = &c->job.wait;
     if (w->rc < 0) {
@@ -129,7 +129,7 @@ void rpc__propose(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
 void rpc__propose_pb(struct rpc_call *c, enum rpc_ask ask, uint32_t field,
                      const ProtobufCMessage *request)
 {
-    rpc__propose(c, ask, field, request, applied);
+    rpc__propose(c, ask, field, request, rpc__applied);
 }
 
 static void propose_pb(struct rpc_call *c, uint32_t field, const ProtobufCMessage *request)
@@ -137,9 +137,9 @@ static void propose_pb(struct rpc_call *c, uint32_t field, const ProtobufCMessag
     rpc__propose_pb(c, RPC_ASK_PROPOSE, field, request);
 }
 
-void rpc__propose_checked(const struct rpc_write *w, int rc)
+void rpc__propose_checked(const struct rpc_write *w, int rc, void (*resume)(struct rpc_call *c))
 {
-    propose_entry(w->c, rc, RPC_ASK_PROPOSE, w->id, applied);
+    propose_entry(w->c, rc, RPC_ASK_PROPOSE, w->id, resume);
 }
 
 /* The checks see a put or a delete as a txn of one operation. */
@@ -147,7 +147,7 @@ static void write_one(struct rpc_write *w, Etcdserverpb__RequestOp *op)
 {
     const Etcdserverpb__TxnRequest txn = {.n_success = 1, .success = &op};
     w->txn = &txn;
-    rpc__propose_checked(w, rpc__check_write(w));
+    rpc__propose_checked(w, rpc__check_write(w), rpc__applied);
     w->txn = NULL;
 }
 
@@ -356,7 +356,7 @@ static void write_txn(struct rpc_call *c, struct bytes msg, Etcdserverpb__TxnReq
     w.invalid = apply_cost_txn(q, c->t->alloc, &w.cost);
     if (w.invalid == 0) w.invalid = apply_check_txn(q, c->t->member->txn_ops_max, c->t->alloc);
     if (w.invalid == 0) w.invalid = apply_txn_settle(q, c->t->alloc);
-    rpc__propose_checked(&w, rpc__check_write(&w));
+    rpc__propose_checked(&w, rpc__check_write(&w), rpc__applied);
 }
 
 void rpc__kv_txn(struct rpc_call *c, struct bytes msg)

@@ -61,7 +61,9 @@ int rpc__check_write(struct rpc_write *w);
 int rpc__check_grant(struct rpc_write *w);
 
 /* Acts on `rc`, the result of either: proposes the entry, fails the call, or lets it wait. */
-void rpc__propose_checked(const struct rpc_write *w, int rc);
+void rpc__propose_checked(const struct rpc_write *w, int rc, void (*resume)(struct rpc_call *c));
+/* The usual `resume`: responds with the entry's result. */
+void rpc__applied(struct rpc_call *c);
 
 /* --- deletion.c, write_probe.c, kept_lease.c: checks that read the store --- */
 

@@ -186,10 +186,17 @@ static bool changes_alarms(struct bytes request)
     return false;
 }
 
+/* Grants are frequent and can be undone, so they do not wait in a cluster without the user root,
+ * which authentication needs. rpc_lease.c checks their callers afterwards. */
+static bool waits_without_auth(const struct rpc_call *c)
+{
+    return c->method->handle == rpc__lease_revoke ||
+           auth_user_find(c->t->auth.version, AUTH_ROOT) != NULL;
+}
+
 /* Returns whether apply would accept the request from a caller whose access has ended unknown to
  * this member. It does not check who compacts, changes alarms, or grants or revokes a lease without
- * keys, and takes the token of a root whatever its revision. Leases are frequent, so a cluster
- * without the user root, which authentication needs, does not wait for them. */
+ * keys, and takes the token of a root whatever its revision. */
 static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_method *m = c->method;
@@ -198,7 +205,7 @@ static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
     if (m->handle == rpc__kv_compact || (m->handle == rpc__alarm && changes_alarms(msg)))
         return true;
     if (m->handle == rpc__lease_grant || m->handle == rpc__lease_revoke)
-        return enabled(c) ? c->token.data != NULL : auth_user_find(version, AUTH_ROOT) != NULL;
+        return c->token.data != NULL || (!enabled(c) && waits_without_auth(c));
     if (c->token.data == NULL || m->handle == rpc__kv_put || m->handle == rpc__kv_delete_range)
         return false;
     return enabled(c) && m->rule == RPC_RULE_APPLY && m->handle != rpc__auth_status;

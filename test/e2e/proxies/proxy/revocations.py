@@ -10,7 +10,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import outside
-from auth_api import CHEAP, OK, READ, READWRITE, WRITE
+from auth_api import CHEAP, OK, READ, READWRITE, ROOT, WRITE
 from cluster import Cluster
 from harness import Member, expect, until
 from keep_alives import KeepAlive, grant
@@ -148,6 +148,26 @@ def cells(where, jwt, ways):
     return case
 
 
+def a_follower_has_missed_the_first_user(folder):
+    place = Place(folder, "a lagging follower", [CHEAP])
+    root = client(place.leader)
+    grant(root, 1)
+    expect(client(place.front).range("k").status, OK)  # the member has caught up
+    place.lag()
+    root.enable()
+    calls = place.calls() + 1
+    renewals = KeepAlive(place.front).ask(1)
+    with ThreadPoolExecutor() as pool:
+        done = [pool.submit(client(place.front).lease, *request, token=token) for token, *request in
+                ((None, "Revoke", (1, 1)), (None, "Grant", (1, 600), (2, 2)),
+                 ("made.1", "Grant", (1, 600), (2, 3)), (root.token, "Grant", (1, 600), (2, 4)))]
+        place.catch_up_after(calls + len(done))
+    expect([call.result().code for call in done], [3, 3, 16, 0])
+    expect(renewals.end()[0], 3)
+    expect(sorted(place.leader.ctl(ROOT, "lease", "list").splitlines()),
+           [f"{1:016x}", f"{4:016x}", "found 2 leases"])
+
+
 def an_expired_token_keeps_its_watch(folder: str, proxied: bool) -> None:
     """Two clients of alice outlast the deletion of bob, who was the first to watch the key."""
     member = Member(folder, CHEAP, "--auth-token-ttl=2").start()
@@ -231,5 +251,7 @@ def register(tap):
     for where, proxied in (("a member", False), ("a proxy", True)):
         tap.long_case(f"revocations: an expired token keeps its watch at {where}", plain,
                       functools.partial(an_expired_token_keeps_its_watch, proxied=proxied))
+    tap.case("revocations: a follower has missed the first user", plain,
+             a_follower_has_missed_the_first_user)
     tap.case("revocations: a lagging check does not open a shared feed", plain,
              a_lagging_check_does_not_open_a_shared_feed)
