@@ -169,6 +169,14 @@ int backup_exec_inspect(struct backup_run *b, int fd, struct errmsg *em)
 
 /* --- the user's commands ---------------------------------------------------------------------- */
 
+/* Runs the script $0 so that a pipeline fails if any of its programs does. Debian 12's sh cannot.
+ * bash reads no startup file with --posix. */
+static const char WITH_PIPEFAIL[] =
+    "for shell in " SHELL " '/bin/bash --posix'; do"
+    "  $shell -o pipefail -c : 2>/dev/null && exec $shell -o pipefail -c \"$0\" sh \"$@\";"
+    "done;"
+    "echo 'a command with | needs a shell that has pipefail; install bash' >&2; exit 1";
+
 /* The names are the shell's $1 and $2, and never part of its script. */
 static int exec_shell(struct backup_run *b, struct bytes script, struct program p,
                       struct errmsg *em)
@@ -181,10 +189,11 @@ static int exec_shell(struct backup_run *b, struct bytes script, struct program 
     (void)snprintf(file, sizeof file, "ETCD_BACKUP_FILE=%s/%s", b->dir.path, b->manifest.file);
     (void)snprintf(manifest, sizeof manifest, "ETCD_BACKUP_MANIFEST=%s/%s", b->dir.path,
                    backup_manifest_name(&b->manifest).text);
+    const bool may_pipe = memchr(script.data, '|', script.len) != NULL;
     struct bytes words[] = {bytes_str(SHELL),
                             bytes_str("-c"),
-                            script,
-                            bytes_str("sh"),
+                            may_pipe ? bytes_str(WITH_PIPEFAIL) : script,
+                            may_pipe ? script : bytes_str("sh"),
                             bytes_str(strchr(file, '=') + 1),
                             bytes_str(strchr(manifest, '=') + 1)};
     p.words = (struct cli_words){words, sizeof words / sizeof *words};
@@ -193,7 +202,7 @@ static int exec_shell(struct backup_run *b, struct bytes script, struct program 
     return execute(b, &p, em);
 }
 
-/* An exit status of 0 is not enough: a pipeline has only that of its last program. */
+/* An exit status of 0 is not enough: a script may hide a failure. */
 static int check_filtered(const struct feed *f, int out, struct errmsg *em)
 {
     struct stat input;

@@ -129,8 +129,8 @@ def commands_get_names_as_arguments(folder):
     server, backups = member(folder), f"{folder}/-a 'b' $(touch injected);\""
     put(server, "key", "x" * 300_000)
     then = 'test "$1" = "$ETCD_BACKUP_FILE" && cp "$1" copy && cp "$ETCD_BACKUP_MANIFEST" manifest'
-    backup(server, backups, "--compression=none", "--filter=base64", "--then", then, cwd=folder,
-           env=dict(inherited(), PATH=os.environ["PATH"]))
+    backup(server, backups, "--compression=none", "--filter", 'test "$2" && base64 | cat',
+           "--then", then, cwd=folder, env=dict(inherited(), PATH=os.environ["PATH"]))
     expect(os.path.exists(f"{folder}/injected"), False)
     expect(json.loads(Path(f"{folder}/manifest").read_text())["confirmed"], False)
     expect_in("only its checksum", run("etcd-snap", "verify", backups).stdout)
@@ -156,14 +156,15 @@ def a_failure_deletes_nothing_and_reaches_the_metrics(folder):
     expect(os.stat(metrics).st_mode & 0o777, 0o644)
     for command, text in (("cat; exit 3", "exit status 3"), ("cat; kill -9 $$", "signal: killed"),
                           ("head -c 9", "did not read all"), ("cat >/dev/null", "wrote nothing"),
-                          ("no-such-program | cat", "did not read all")):
+                          ("no-such-program | cat", "exit status 127"),
+                          ("{ cat; exit 4; } | cat", "exit status 4")):
         expect_in(text, backup(server, backups, *flags, "--filter", command, status=1).stderr)
     done = backup(server, backups, *flags, "--filter=sleep 600", "--exec-timeout=10ms", status=1)
     expect_in("did not end within --exec-timeout", done.stderr)
     done = backup(server, backups, *flags, status=1, preexec_fn=small_files)
     expect_in("could not write snapshot", done.stderr)
     expect((sequences(backups), leftovers(backups)), ([1], []))
-    done = backup(server, backups, *flags, "--then=false", status=1)
+    done = backup(server, backups, *flags, "--then=false | cat", status=1)
     expect_in("the backup is saved, but --then failed", done.stderr)
     done = backup(server, backups, *flags, '--then=printf X | dd conv=notrunc of="$1"', status=1)
     expect_in("nothing was deleted", done.stderr)
