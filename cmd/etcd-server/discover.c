@@ -27,11 +27,13 @@ static int keep(struct config *c, struct bytes text, const char **out)
 
 static int ask_dns(struct config *c, const struct log *log, struct buf *cluster, struct errmsg *em)
 {
+    const bool bootstraps = strcmp(c->initial_cluster_state, "existing") != 0;
     const struct discovery_peers_opts opts = {.domain = c->discovery_srv,
                                               .suffix = c->discovery_srv_name,
                                               .name = c->name,
                                               .own_urls = c->initial_advertise_peer_urls.items,
                                               .own_url_count = c->initial_advertise_peer_urls.count,
+                                              .bootstraps = bootstraps,
                                               .log = log};
     /* Anyone can get a certificate of a public CA for a host that a forged record names. */
     if (c->peer_trusted_ca_file[0] == '\0' && c->peer_server_name[0] == '\0')

@@ -21,6 +21,7 @@ struct search {
     struct own_url *own;
     struct buf *cluster;
     unsigned next_number;
+    size_t record_count, missing_count; /* of all records, and of those whose host does not exist */
     bool found_self;
 };
 
@@ -79,6 +80,8 @@ static int add_record(struct search *s, const struct discovery_record *r, bool t
     struct errmsg why = {""};
     (void)snprintf(place, sizeof place, "%s:%u", r->host, r->port);
     int rc = resolve(place, address, &why);
+    s->record_count++;
+    s->missing_count += rc == E_NOTFOUND;
     if (rc == E_NOTFOUND) return skip(s, place, why.text);
     if (rc < 0) {
         /* Leaving the member out would give this one another cluster ID than the rest, for good. */
@@ -106,6 +109,17 @@ static int add_records(struct search *s, struct errmsg *em)
     return rc;
 }
 
+/* The missing hosts may be a cluster that runs, or that bootstraps without this member. */
+static int check_majority(const struct search *s, struct errmsg *em)
+{
+    if (!s->opts->bootstraps || 2 * s->missing_count < s->record_count) return 0;
+    errmsg_set(em,
+               "the hosts of %zu of the %zu SRV records do not exist, so this member would "
+               "bootstrap a cluster without them; create those hosts, or delete their records",
+               s->missing_count, s->record_count);
+    return E_CONFIG;
+}
+
 int discovery_peers_find(const struct discovery_peers_opts *opts, struct buf *cluster,
                          struct errmsg *em)
 {
@@ -114,7 +128,8 @@ int discovery_peers_find(const struct discovery_peers_opts *opts, struct buf *cl
     int rc = resolve_own(&s, em);
     if (rc == 0) rc = add_records(&s, em);
     arena_deinit(&s.arena);
-    if (rc < 0 || s.found_self) return rc;
+    if (rc < 0) return rc;
+    if (s.found_self) return check_majority(&s, em);
     errmsg_set(em,
                "cannot find local etcd member \"%s\" in SRV records; one record must have the "
                "scheme, address and port of --initial-advertise-peer-urls (found: %.*s)",

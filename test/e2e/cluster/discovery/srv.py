@@ -138,6 +138,7 @@ def member_refusals(folder):
             ([f"--srv-host=_etcd-server._tcp.{DOMAIN}"], "no such host"),
             ([record("etcd-server", "m0", free_port())], "cannot find local etcd member"),
             ([record("etcd-server-ssl", "m0", m.peer_port)], "its scheme differs"),
+            ([own, record("etcd-server", "gone", 1)], "1 of the 2 SRV records do not exist"),
             ([own, f"--srv-host=_etcd-server._tcp.{DOMAIN},refused.test,1"], "all SRV targets")):
         dns = name_server(folder, *records)
         m.expect_refusal(message)
