@@ -42,35 +42,38 @@ bool v2_is_old_txn(struct bytes entry)
 }
 
 struct search {
-    raft_index applied, found;
-    bool auth_enabled;
+    struct v2_old_txns_opts store;
+    raft_index found, commit;
 };
 
-/* Ends the scan at the first such txn. */
+/* Finds the first such txn that a later leader has not replaced. */
 static int find(void *arg, const struct wal_step *step, struct errmsg *em)
 {
     struct search *s = arg;
     const struct pb_entry *e = &step->entry;
-    if (step->record.type != WAL_ENTRY || e->type != PB_ENTRY_NORMAL || e->index <= s->applied)
+    if (step->void_from != 0 && step->void_from <= s->found) s->found = 0;
+    if (step->record.type == WAL_STATE) s->commit = step->state.commit;
+    if (step->record.type != WAL_ENTRY || e->type != PB_ENTRY_NORMAL ||
+        e->index <= s->store.applied || s->found != 0)
         return 0;
-    s->auth_enabled |= pb_first(e->data, REQUEST_AUTH_ENABLE).number != 0;
-    if (s->auth_enabled && v2_is_old_txn(e->data)) s->found = e->index;
-    return s->found != 0;
+    s->store.auth_enabled |= pb_first(e->data, REQUEST_AUTH_ENABLE).number != 0;
+    if (s->store.auth_enabled && v2_is_old_txn(e->data)) s->found = e->index;
+    return 0;
 }
 
-int v2_check_old_txns(const struct v2_legacy_dir *d, raft_index applied, bool auth_enabled,
+int v2_check_old_txns(const struct v2_legacy_dir *d, struct v2_old_txns_opts store,
                       struct errmsg *em)
 {
     const struct wal_opts o = {.disk = d->disk, .alloc = d->alloc};
-    struct search s = {.applied = applied, .auth_enabled = auth_enabled};
+    struct search s = {.store = store};
     struct wal_log_reader log;
     struct errmsg ignored = {""};
-    if (wal_log_open(&log, &o, d->dir->wal, applied, &ignored) == 0)
+    if (wal_log_open(&log, &o, d->dir->wal, store.applied, &ignored) == 0)
         (void)wal_log_scan(&log, find, &s, &ignored);
     wal_log_close(&log);
-    if (s.found == 0) return 0;
+    if (s.found == 0 || (store.only_committed && s.found > s.commit)) return 0;
     errmsg_set(em,
-               "entry %" PRIu64 " is only in the WAL, and is a txn that etcd 3.5 or older may have "
+               "entry %" PRIu64 " is only in the WAL, and is a txn that etcd 3.6 or older may have "
                "permitted, but that this release may deny; stop the clients, start the same "
                "release of upstream on %s, put any key as root, and stop it with SIGTERM",
                s.found, d->dir->root);

@@ -38,10 +38,16 @@ int v2_takeover_check_txns(const struct convert_dir_opts *o, const char *path, s
     const struct v2_legacy_dir dir = {o->base.disk, o->base.alloc, o->dir};
     struct convert_peek peek;
     struct errmsg ignored = {""};
-    if (convert_peek(&o->base, path, &peek, &ignored) < 0 ||
-        !v2_takeover_is_old(peek.storage_version, bytes_str(peek.cluster_version)))
-        return 0;
-    return v2_check_old_txns(&dir, peek.consistent_index, peek.auth_enabled, em);
+    size_t members = 0, voters = 0;
+    if (convert_peek(&o->base, path, &peek, &ignored) < 0) return 0;
+    const struct bytes version = bytes_str(peek.cluster_version);
+    const bool is_old = v2_takeover_is_old(peek.storage_version, version);
+    if (!is_old && etcd_version_parse(version) != ETCD_VERSION(3, 6)) return 0;
+    /* A cluster of 3.6 is migrated while it serves, so a member that has stopped in good order can
+     * have entries that it did not know to be committed. */
+    if (!is_old) (void)convert_count_members(&o->base, path, &members, &voters, &ignored);
+    const struct v2_old_txns_opts store = {peek.consistent_index, peek.auth_enabled, voters > 1};
+    return v2_check_old_txns(&dir, store, em);
 }
 
 int v2_takeover(const struct convert_dir_opts *o, bool *changed, struct convert_result *result,

@@ -160,6 +160,7 @@ static int check_old_txns(const struct offline_dir *d, struct errmsg *em)
 {
     const struct convert_dir_opts o = {.base = {.disk = d->o->disk, .alloc = d->o->alloc},
                                        .dir = &d->paths};
+    if (offline_db_info(d->store.db)->kind != OFFLINE_BBOLT) return 0;
     return v2_takeover_check_txns(&o, d->store_path, em);
 }
 
@@ -177,7 +178,7 @@ int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, str
     const bool corrects = how.corrects && d->correction.row_count > 0;
     if (!corrects && offline_dir_requests_after(d, 0) == 0) return 0;
     int rc = offline__target_check(&d->store, &all, em);
-    if (rc == 0 && d->is_old) rc = check_old_txns(d, em);
+    if (rc == 0) rc = check_old_txns(d, em);
     if (rc == 0) rc = replay(d, how, &copy, em);
     if (rc == 0) rc = offline_dir_read_state(copy, &after, em);
     const bool advanced = rc == 0 && after.consistent_index > d->stored.index;

@@ -4,8 +4,9 @@ import os
 import shutil
 
 import kinds
-from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, expect_alice, run, secured
-from cluster import upstream
+from auth_api import (CHEAP, DENIED, OK, READWRITE, ROOT, WRONG_PASSWORD, Api, expect_alice, run,
+                      secured)
+from cluster import Cluster, upstream
 from foreign import debians_etcd
 from handover import alone, go_on
 from harness import LONG, Member, expect, unpack_golden, until
@@ -141,10 +142,11 @@ def a_rebuild_reports_what_only_34_permitted(folder):
     expect(member.log().count("denied an entry that an older etcd may have permitted"), 1)
 
 
-def a_txn_that_only_the_wal_of_34_has_stops_the_conversion(folder):
-    with secured(folder, program=debians_etcd()) as (member, api):
+def an_unapplied_txn_stops_the_conversion(folder, program, leased):
+    """`leased` is another key of the txn's lease. Only early releases let it be a foreign one."""
+    with secured(folder, program=program) as (member, api):
         api.lease("Grant", (1, 3600), (2, 1))
-        api.put("z", "", (3, 1))
+        api.put(leased, "", (3, 1))
     member.stop()
     store = os.path.join(member.data, "member/snap/db")
     shutil.copy(store, f"{folder}/before")
@@ -165,9 +167,38 @@ def a_txn_that_only_the_wal_of_34_has_stops_the_conversion(folder):
     expect(member.start().ctl(ROOT, "get", "b"), "b\nleased\n")
 
 
+def only_a_committed_txn_stops_a_member_of_36(folder):
+    cluster = Cluster(folder, CHEAP, programs=[upstream("ETCD_36")] * 2).start()
+    leader = cluster.leader()
+    follower, = (m for m in cluster.members if m is not leader)
+    store = os.path.join(follower.data, "member/snap/db")
+    with Api(leader) as api:
+        api.add_user("alice", (READWRITE, "a", "c"))
+        api.enable()
+        api.token = api.login("alice")
+        follower.stop()
+        shutil.copy(store, f"{folder}/before")
+        follower.start()
+        for _ in range(2):  # the second entry brings the commit of the first into the WAL
+            until(lambda: api.txn([], [op_put("b", "1", (4, True))]).status == OK, "a txn")
+    expect(follower.ctl(ROOT, "get", "b"), "b\n1\n")
+    with Api(leader) as api:
+        api.token = api.login("alice")
+        follower.kill()
+        expect(api.txn([], [op_put("b", "2", (4, True))]).code != 0, True, "without a quorum")
+    leader.stop()
+    shutil.copy(f"{folder}/before", store)  # the kill has come before the commit
+    refused(1, "put any key as root", "etcd-utl", "migrate", follower.data, "--to-storage=lmdb")
+    run("etcd-utl", "migrate", leader.data, "--to-storage=lmdb")
+
+
 def register(tap):
     tap.long_case("durable: a txn that only the WAL of 3.4 has stops the conversion",
-                  a_txn_that_only_the_wal_of_34_has_stops_the_conversion)
+                  lambda f: an_unapplied_txn_stops_the_conversion(f, debians_etcd(), "z"))
+    tap.long_case("durable: a txn that only the WAL of 3.6 has stops the conversion",
+                  lambda f: an_unapplied_txn_stops_the_conversion(f, upstream("ETCD_36"), "a"))
+    tap.long_case("durable: a member of a cluster of 3.6 is refused only for a committed txn",
+                  only_a_committed_txn_stops_a_member_of_36)
     tap.long_case("durable: a rebuild reports what only 3.4 permitted",
                   a_rebuild_reports_what_only_34_permitted)
     tap.long_case("durable: the passwords in a WAL of 3.4 are kept",
