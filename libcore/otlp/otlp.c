@@ -186,33 +186,31 @@ static unsigned files_of(const struct tls_opts *tls)
 }
 
 /* Creates the client with the CA file of `tls`, with its certificate and key, with both or with
- * neither. Only the last means plain text. */
+ * neither. Spans have the names of keys, so TLS stays on in any case. */
 static int try_client(struct otlp *o, struct tls_opts tls, unsigned files, struct errmsg *em)
 {
-    const bool tls_lost = files == 0 && files_of(&tls) != 0;
     if ((files & CA_FILE) == 0) tls.ca_file = NULL;
     if ((files & OWN_FILES) == 0) tls.cert_file = tls.key_file = NULL;
-    const struct client_opts client = {
-        .endpoints = &o->opts.address,
-        .endpoint_count = 1,
-        .user_agent = "etcd-server",
-        .metadata = o->headers.items,
-        .metadata_count = tls_lost ? 0 : o->headers.count, /* they may be credentials */
-        .tls = files != 0 ? &tls : NULL,
-        .send_bytes_max = REQUEST_BYTES_MAX,
-        .recv_bytes_max = RESPONSE_BYTES_MAX,
-        .alloc = &os_heap,
-        .on_status = on_status,
-        .status_arg = o,
-        .log = o->opts.log};
+    const struct client_opts client = {.endpoints = &o->opts.address,
+                                       .endpoint_count = 1,
+                                       .user_agent = "etcd-server",
+                                       .metadata = o->headers.items,
+                                       .metadata_count = o->headers.count,
+                                       .tls = tls.verify ? &tls : NULL,
+                                       .send_bytes_max = REQUEST_BYTES_MAX,
+                                       .recv_bytes_max = RESPONSE_BYTES_MAX,
+                                       .alloc = &os_heap,
+                                       .on_status = on_status,
+                                       .status_arg = o,
+                                       .log = o->opts.log};
     return client_new(&client, &o->client, em);
 }
 
-/* As upstream, leaves out only the files that cannot be used. */
+/* Leaves out only the files that cannot be used. */
 static int make_client(struct otlp *o, struct errmsg *em)
 {
     static const char *const WARNINGS[] = {
-        [0] = "tracing continues without its TLS files and headers",
+        [0] = "tracing continues with the system's CAs, and without a client certificate",
         [OWN_FILES] = "tracing continues with the system's CAs",
         [CA_FILE] = "tracing continues without its client certificate"};
     const struct tls_opts tls = otlp__read_tls();

@@ -121,5 +121,5 @@ struct tls_opts otlp__read_tls(void)
     return (struct tls_opts){.ca_file = ca[0] != '\0' ? ca : NULL,
                              .cert_file = has_own ? cert : NULL,
                              .key_file = has_own ? key : NULL,
-                             .verify = true};
+                             .verify = ca[0] != '\0' || cert[0] != '\0' || key[0] != '\0'};
 }

@@ -17,7 +17,7 @@ int otlp__read_variables(const struct otlp_opts *opts, struct arena *arena,
                          struct otlp_pairs *attributes, struct otlp_pairs *headers);
 
 /* Returns the TLS files that the variables name; the others are NULL. The texts live in the
- * environment. */
+ * environment. `verify` is set if any of the variables is, and so if TLS is wanted. */
 struct tls_opts otlp__read_tls(void);
 
 #endif
