@@ -7,8 +7,11 @@
 
 #include "backend/extents.h"
 #include "net/net.h"
+#include "os/disk.h"
+#include "os/file_util.h"
 #include "os/log_output.h"
 #include "os/optional.h"
+#include "os/writable.h"
 
 void confine_allow_listener(struct sandbox *s, const char *url)
 {
@@ -30,12 +33,28 @@ void confine_allow_data(struct sandbox *s, const char *data_dir)
     }
 }
 
+/* Logs and sockets are opened before the store. Only a sandbox with Landlock has created the data
+ * directory by then. */
+static void make_parent(const struct config *c, const char *path)
+{
+    if (writable_comes_with(path, c->data_dir))
+        (void)file_mkdir_all(os_disk(), c->data_dir, 0700, NULL);
+}
+
 static void allow_output(const struct config *c, struct sandbox *s, enum sandbox_use use,
                          const char *name)
 {
     char path[PATH_MAX];
-    if (log_output_path(name, path))
-        sandbox_allow(s, c->enable_log_rotation ? SANDBOX_ROTATED : use, path);
+    if (!log_output_path(name, path)) return;
+    make_parent(c, path);
+    sandbox_allow(s, c->enable_log_rotation ? SANDBOX_ROTATED : use, path);
+}
+
+static void allow_listener(const struct config *c, struct sandbox *s, const char *url)
+{
+    struct net_address a;
+    if (net_address_parse(&a, url, NULL) == 0 && a.unix_socket) make_parent(c, a.place);
+    confine_allow_listener(s, url);
 }
 
 static void begin(const struct config *c, struct sandbox *s)
@@ -66,7 +85,7 @@ int confine_member(const struct config *c, struct sandbox *s, struct errmsg *em)
     allow_output(c, s, SANDBOX_PRIVATE, c->audit_log);
     for (size_t i = 0; i < sizeof listeners / sizeof listeners[0]; i++) {
         for (size_t j = 0; j < listeners[i]->count; j++)
-            confine_allow_listener(s, listeners[i]->items[j]);
+            allow_listener(c, s, listeners[i]->items[j]);
     }
     if (optional_is_safe(OPTIONAL_MINCORE)) extents_use_mincore();
     return sandbox_enter(s, em);

@@ -47,6 +47,6 @@ int check_log(const struct config *c, struct errmsg *em)
     int rc = read_settings(c, &s, em);
     const struct log_output_opts how = {.rotation = s.opts.rotation};
     for (size_t i = 0; rc == 0 && i < s.opts.output_count; i++)
-        rc = log_output_check(s.outputs[i], &how, em);
+        rc = log_output_check(s.outputs[i], &how, c->data_dir, em);
     return rc;
 }

@@ -120,10 +120,10 @@ static struct log_output_opts output_of(const struct audit_opts *opts)
         .rotation = opts->rotation, .clock = opts->clock, .owner_only = true};
 }
 
-int audit_check(const struct audit_opts *opts, struct errmsg *em)
+int audit_check(const struct audit_opts *opts, const char *coming, struct errmsg *em)
 {
     const struct log_output_opts output = output_of(opts);
-    const int rc = log_output_check(opts->path, &output, em);
+    const int rc = log_output_check(opts->path, &output, coming, em);
     if (rc < 0) errmsg_prefix(em, "--audit-log");
     return rc;
 }

@@ -47,7 +47,7 @@ struct audit_record {
  * log_queue_open(). */
 int audit_open(const struct audit_opts *opts, struct audit **out, struct errmsg *em);
 /* Checks that audit_open() could open its output, as log_output_check() does. */
-int audit_check(const struct audit_opts *opts, struct errmsg *em);
+int audit_check(const struct audit_opts *opts, const char *coming, struct errmsg *em);
 
 /* Write the queued lines, unless the file is blocked. audit_close() also frees `a`. NULL is
  * allowed. */

@@ -216,12 +216,14 @@ int log_output_open(const char *name, const struct log_output_opts *opts, struct
     return 0;
 }
 
-int log_output_check(const char *name, const struct log_output_opts *opts, struct errmsg *em)
+int log_output_check(const char *name, const struct log_output_opts *opts, const char *coming,
+                     struct errmsg *em)
 {
     char buffer[PATH_MAX];
     const char *path = NULL;
     const int target = find_target(name, opts, buffer, &path, em);
-    if (target == TARGET_FILE) return file_check(path, opts, em);
+    if (target == TARGET_FILE)
+        return writable_comes_with(path, coming) ? 0 : file_check(path, opts, em);
     if (target == TARGET_JOURNAL && access(path, W_OK) != 0)
         return journal_failed(path, err_from_errno(errno), em);
     return target < 0 ? target : 0;

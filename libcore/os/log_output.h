@@ -29,8 +29,9 @@ int log_output_open(const char *name, const struct log_output_opts *opts, struct
 void log_output_close(struct log_output *o);
 
 /* Returns the error that log_output_open() would, as far as permissions show it, but opens and
- * creates nothing. */
-int log_output_check(const char *name, const struct log_output_opts *opts, struct errmsg *em);
+ * creates nothing. The directory `coming` counts as created. */
+int log_output_check(const char *name, const struct log_output_opts *opts, const char *coming,
+                     struct errmsg *em);
 
 /* Returns whether `name`, as log_output_open() takes it, is a file; `path` is then its path. */
 bool log_output_path(const char *name, char path[PATH_MAX]);

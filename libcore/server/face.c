@@ -153,7 +153,8 @@ int server__audit_open(struct server *s, struct errmsg *em)
     if (c->audit_log[0] == '\0') return 0;
     int rc = c->enable_log_rotation ? config_log_rotation(c, &rotation, em) : 0;
     if (rc < 0) return rc;
-    return s->checking ? audit_check(&opts, em) : audit_open(&opts, &s->face.audit, em);
+    if (s->checking) return audit_check(&opts, c->data_dir, em);
+    return audit_open(&opts, &s->face.audit, em);
 }
 
 /* The transport exists before a leader is known. */

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/meter.h"
+#include "os/writable.h"
 #include "peer/peer.h"
 #include "rpc/admit/admit.h"
 #include "server/role.h"
@@ -57,8 +58,9 @@ static bool is_taken(const struct server *s, const struct net_address *address)
 /* Finds what a bind would refuse whatever else runs on the machine. */
 static int check_listener(const struct server *s, const struct net_address *a, struct errmsg *em)
 {
-    const int rc = a->unix_socket ? sock_check_listen_unix(a->place, em)
-                                  : sock_check_host_port(a->place, em);
+    int rc = a->unix_socket ? sock_check_listen_unix(a->place, em)
+                            : sock_check_host_port(a->place, em);
+    if (rc == E_NOENT && writable_comes_with(a->place, s->config->data_dir)) rc = 0;
     if (rc < 0 || !is_taken(s, a)) return rc;
     errmsg_set(em, "two URLs listen on %s; give each an address of its own", a->place);
     return E_CONFIG;
