@@ -156,7 +156,7 @@ static int begin_build(struct backend_defrag *d, struct errmsg *em)
     rc = backend_build_new(&d->b->alloc, d->b->disk, d->file, d->encoding, &d->build);
     if (rc < 0) return failed(em, d->path, rc);
     backend_build_set_effort(d->build, d->effort);
-    backend_build_set_retried(d->build, d->retried_codecs);
+    backend_build_set_retried(d->build, d->retried_codecs, d->effort);
     if (d->expected_bytes < d->b->roomy_bytes && d->retried_codecs == 0)
         backend_build_set_spare(d->build, d->b->roomy_bytes);
     return 0;

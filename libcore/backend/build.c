@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "backend/row.h"
+#include "backend/row_again.h"
 #include "backend/walk_int.h"
 #include "base/assert.h"
 #include "base/buf.h"
@@ -495,9 +496,10 @@ void backend_build_set_effort(struct backend_build *b, enum backend_effort effor
     b->writer.effort = effort;
 }
 
-void backend_build_set_retried(struct backend_build *b, unsigned codecs)
+void backend_build_set_retried(struct backend_build *b, unsigned codecs, enum backend_effort effort)
 {
     b->retried_codecs = codecs;
+    b->writer.retry_effort = effort;
 }
 
 void backend_build_set_spare(struct backend_build *b, uint64_t bytes)
@@ -571,21 +573,6 @@ int backend_build_put(struct backend_build *b, enum table t, struct bytes key, s
     return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;
 }
 
-/* Replaces a row's head and body if the writer makes them smaller. */
-static int compress_again(struct backend_build *b, struct row_head *head, struct bytes *body)
-{
-    struct row_head made = *head;
-    struct bytes value;
-    b->reader.head = *head;
-    buf_reset(&b->body);
-    int rc = row_expand_body(&b->reader, *body, &value);
-    if (rc == 0) rc = row_pack(&b->writer, value, &made, &b->body);
-    if (rc < 0 || made.body_bytes >= head->body_bytes) return rc;
-    *head = made;
-    *body = buf_bytes(&b->body);
-    return 0;
-}
-
 int backend_build_put_packed(struct backend_build *b, const struct row *row,
                              const struct row_head *head, struct errmsg *em)
 {
@@ -597,9 +584,10 @@ int backend_build_put_packed(struct backend_build *b, const struct row *row,
     if (rc < 0) return rc;
     rc = advance_to(b, TABLE_KEY, row->key);
     struct row_head best = *head;
-    struct bytes body = row->value.bytes;
+    buf_reset(&b->body);
     if (rc == 0 && (b->retried_codecs & 1U << head->codec) != 0)
-        rc = compress_again(b, &best, &body);
+        rc = row_pack_again(&b->writer, &b->reader, row->value.bytes, &best, &b->body);
+    const struct bytes body = b->body.len > 0 ? buf_bytes(&b->body) : row->value.bytes;
     if (rc == 0) rc = row_write_body(&b->writer, row->key, &best, body, &sink);
     if (rc == 0) tally_add(&b->tally.table[TABLE_KEY], row);
     return rc < 0 ? wrong(em, rc, err_text(rc)) : 0;

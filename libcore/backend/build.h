@@ -34,8 +34,9 @@ void backend_build_free(struct backend_build *b); /* NULL is allowed */
 void backend_build_set_effort(struct backend_build *b, enum backend_effort effort);
 
 /* Has backend_build_put_packed() compress the rows of these codecs (row_retried_codecs()) again,
- * and keep the smaller result. A new builder has none. */
-void backend_build_set_retried(struct backend_build *b, unsigned codecs);
+ * with `effort`, and keep the smaller result. A new builder has none. */
+void backend_build_set_retried(struct backend_build *b, unsigned codecs,
+                               enum backend_effort effort);
 
 /* Lets so many bytes of short and long values stay uncompressed (row.h). A new builder has none. */
 void backend_build_set_spare(struct backend_build *b, uint64_t bytes);

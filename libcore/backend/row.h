@@ -145,6 +145,7 @@ struct record_sink {
 struct row_writer {
     struct backend_encoding encoding; /* may be changed between rows */
     enum backend_effort effort;       /* likewise */
+    enum backend_effort retry_effort; /* replaces it in row_pack_again() */
     struct ZSTD_CCtx_s *zstd;         /* these three are NULL until needed */
     struct ZSTD_CDict_s *zstd_dictionary;
     struct row_lz4 *lz4;

@@ -13,6 +13,7 @@
 
 #include "backend/dictionary.h"
 #include "backend/row.h"
+#include "backend/row_again.h"
 #include "backend/row_lz4.h"
 #include "base/assert.h"
 #include "base/err.h"
@@ -159,10 +160,10 @@ static int try_lz4(struct row_writer *w, struct bytes middle)
 /* Returns true if the dictionary has saved LZ4 so much that zstd without it is not worth a try,
  * which takes several times as long as LZ4. Without that help, LZ4 can take a third more than the
  * fast level, and 70 % more than level 1. */
-static bool dictionary_suits(const struct row_writer *w)
+static bool dictionary_suits(const struct row_writer *w, struct bytes lz4)
 {
-    const size_t lead = w->effort == BACKEND_FAST ? w->packed.len / 3 : w->packed.len / 10 * 7;
-    return row_lz4_dictionary_saves(buf_bytes(&w->packed), lead);
+    const size_t lead = w->effort == BACKEND_FAST ? lz4.len / 3 : lz4.len / 10 * 7;
+    return row_lz4_dictionary_saves(lz4, lead);
 }
 
 /* Returns true if the dictionary saves a quarter of a sample from all over the value. zstd does not
@@ -210,6 +211,11 @@ static bool wants_zstd_dictionary(struct backend_encoding e, bool densely)
     return e.format >= 3 && (densely || e.compression == BACKEND_COMPRESSION_ZSTD);
 }
 
+static bool is_dense(const struct row_writer *w)
+{
+    return wants_zstd_dictionary(w->encoding, w->effort == BACKEND_DENSE);
+}
+
 /* With a dictionary, zstd looks for longer matches, and arrays of numbers take up to half more. */
 static int compress_densely(struct row_writer *w, struct bytes middle)
 {
@@ -232,11 +238,21 @@ int row_compress(struct row_writer *w, struct bytes middle)
     if (!backend_encoding_compresses(w->encoding) || middle.len < ROW_COMPRESS_BYTES_MIN) return 0;
     if (take_spare(w, middle.len) || is_noise(middle)) return 0;
     if (w->encoding.format == 2) return try_zstd(w, ROW_CODEC_ZSTD, middle);
-    if (wants_zstd_dictionary(w->encoding, w->effort == BACKEND_DENSE))
-        return compress_densely(w, middle);
+    if (is_dense(w)) return compress_densely(w, middle);
     const int rc = try_lz4(w, middle);
-    if (rc < 0 || w->spare_bytes > 0 || dictionary_suits(w)) return rc;
+    if (rc < 0 || w->spare_bytes > 0 || dictionary_suits(w, buf_bytes(&w->packed))) return rc;
     return try_zstd(w, ROW_CODEC_ZSTD, middle);
+}
+
+bool row_settles_for_lz4(const struct row_writer *w, struct bytes packed)
+{
+    return !is_dense(w) && dictionary_suits(w, packed);
+}
+
+bool row_settles_for_zstd_dictionary(struct row_writer *w, struct bytes middle)
+{
+    return is_dense(w) && middle.len >= ROW_COMPRESS_BYTES_MIN && prepare_lz4(w) == 0 &&
+           dictionary_suits_sample(w, middle);
 }
 
 unsigned row_kept_codecs(struct backend_encoding to)

@@ -4,6 +4,7 @@
  * fills the leaves that it meets, because whole pages would waste much of what was saved. An
  * uncompressed row is split only at whole pages, which a compaction frees as they are. */
 #include "backend/row.h"
+#include "backend/row_again.h"
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/endian.h"
@@ -238,6 +239,41 @@ int row_pack(struct row_writer *w, struct bytes kv, struct row_head *head, struc
     take(parts, made.body_bytes, body);
     *head = made;
     return 0;
+}
+
+static int pack_smaller(struct row_writer *w, struct row_reader *r, struct bytes old,
+                        struct row_head *head, struct buf *body)
+{
+    const size_t around = (size_t)head->front_bytes + head->back_bytes;
+    const size_t start = body->len;
+    struct row_head made = *head;
+    struct bytes kv;
+    ASSERT(around <= old.len);
+    if (head->codec == ROW_CODEC_LZ4 &&
+        row_settles_for_lz4(w, bytes_of(old.data + around, old.len - around)))
+        return 0;
+    r->head = *head;
+    int rc = row_expand_body(r, old, &kv);
+    if (rc < 0) return rc;
+    if (head->codec == ROW_CODEC_ZSTD_DICTIONARY &&
+        row_settles_for_zstd_dictionary(w, middle_of(kv)))
+        return 0;
+    rc = row_pack(w, kv, &made, body);
+    if (made.body_bytes < head->body_bytes)
+        *head = made;
+    else
+        body->len = start;
+    return rc;
+}
+
+int row_pack_again(struct row_writer *w, struct row_reader *r, struct bytes old,
+                   struct row_head *head, struct buf *body)
+{
+    const enum backend_effort effort = w->effort;
+    w->effort = w->retry_effort;
+    const int rc = pack_smaller(w, r, old, head, body);
+    w->effort = effort;
+    return rc;
 }
 
 static int write_revision(struct row_writer *w, struct record row, const struct record_sink *sink,

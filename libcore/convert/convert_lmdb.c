@@ -124,6 +124,7 @@ static int push_packed(void *arg, const struct row *row, const struct row_head *
     int rc = reach(p, TABLE_KEY, row->key);
     if (rc <= 0) return rc;
     p->result->row_count[TABLE_KEY]++;
+    if (p->packer != NULL) return convert__packer_put_packed(p->packer, row, head, p->em);
     return backend_build_put_packed(p->build, row, head, p->em);
 }
 
@@ -143,7 +144,7 @@ enum backend_effort convert__effort(const struct convert_opts *o, uint64_t sourc
     return source_bytes > APPLY_QUOTA_BYTES_DEFAULT / 2 ? BACKEND_DENSE : BACKEND_TIGHT;
 }
 
-/* Makes the builder. If no row comes compressed, a packer compresses for it on several cores. */
+/* Makes the builder. Unless it `keeps_rows`, a packer compresses for it on several cores. */
 static int begin_build(struct pusher *p, struct disk_file *file, struct backend_encoding encoding,
                        bool keeps_rows)
 {
@@ -152,12 +153,15 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
     const bool packs = o->parallel != NULL && backend_encoding_compresses(encoding) && !keeps_rows;
     const struct backend_encoding plain = {encoding.format, BACKEND_COMPRESSION_NONE};
     const enum backend_effort effort = p->tentative ? BACKEND_TIGHT : p->effort;
+    /* A compressed row cannot grow, so its uncompressed size is no reason for a slower codec. */
+    const enum backend_effort retry_effort = p->c->densely ? BACKEND_DENSE : BACKEND_TIGHT;
+    const struct convert__packing how = {encoding, effort, retry_effort};
     const int rc = backend_build_new(o->alloc, o->disk, file, packs ? plain : encoding, &p->build);
     if (rc < 0) return rc;
     backend_build_set_effort(p->build, effort);
-    if (p->c->rows == CONVERT_ROWS_SMALLEST)
-        backend_build_set_retried(p->build, row_kept_codecs(encoding));
-    return packs ? convert__packer_new(o->parallel, p->build, encoding, effort, &p->packer) : 0;
+    if (p->c->rows == CONVERT_ROWS_SMALLEST && !packs)
+        backend_build_set_retried(p->build, row_kept_codecs(encoding), retry_effort);
+    return packs ? convert__packer_new(o->parallel, p->build, how, &p->packer) : 0;
 }
 
 static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errmsg *em)
@@ -178,7 +182,7 @@ static int fill(struct pusher *p, struct disk_file *file, struct backend_encodin
                                       .arg = p,
                                       .tables = CONVERT_ALL_TABLES,
                                       .for_copy = true};
-    int rc = begin_build(p, file, encoding, kept != 0);
+    int rc = begin_build(p, file, encoding, kept != 0 && c->rows == CONVERT_ROWS_KEPT);
     if (rc == 0) rc = convert_scan(c->from, &scan, p->source_em);
     if (rc == 0) rc = push_rest(p);
     if (rc == 0 && p->packer != NULL) rc = convert__packer_flush(p->packer, p->em);

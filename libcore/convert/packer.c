@@ -1,6 +1,7 @@
 /* Compresses rows in a ring of batches, and builds from the oldest (convert/packer.h). */
 #include "convert/packer.h"
 
+#include "backend/row_again.h"
 #include "base/err.h"
 #include "convert/ring.h"
 
@@ -9,13 +10,25 @@ struct convert__packer {
     struct convert__ring ring; /* a head has ROW_CODEC_NONE unless its row has a body */
 };
 
+/* Appends the smaller of a compressed row's old and new body. */
+static int pack_again(struct convert__batch *b, const struct convert__place *at)
+{
+    const size_t start = b->bodies.len;
+    const int rc = row_pack_again(&b->writer, &b->reader, at->row.bytes, at->head, &b->bodies);
+    if (rc == E_CORRUPT) return row_damaged(TABLE_KEY, at->row, ROW_UNREADABLE, &b->why);
+    return rc < 0 || b->bodies.len > start ? rc : buf_put_bytes(&b->bodies, at->row.bytes);
+}
+
 static void pack(void *arg)
 {
     struct convert__batch *b = arg;
     for (struct convert__place at = {0}; b->rc == 0 && convert__batch_next(b, &at);) {
-        if (row_may_shrink(TABLE_KEY, at.row))
+        if (at.head->codec != ROW_CODEC_NONE)
+            b->rc = pack_again(b, &at);
+        else if (row_may_shrink(TABLE_KEY, at.row))
             b->rc = row_pack(&b->writer, at.row.bytes, at.head, &b->bodies);
     }
+    row_reader_trim(&b->reader);
 }
 
 static int build_batch(void *arg, struct convert__batch *b, struct errmsg *em)
@@ -54,9 +67,14 @@ int convert__packer_put(struct convert__packer *p, enum table t, struct bytes ke
     return convert__ring_put(&p->ring, row, &(struct row_head){0}, shrinks, em);
 }
 
+int convert__packer_put_packed(struct convert__packer *p, const struct row *row,
+                               const struct row_head *head, struct errmsg *em)
+{
+    return convert__ring_put(&p->ring, (struct record){row->key, row->value.bytes}, head, true, em);
+}
+
 int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
-                        struct backend_encoding encoding, enum backend_effort effort,
-                        struct convert__packer **out)
+                        struct convert__packing how, struct convert__packer **out)
 {
     struct convert__packer *p = alloc_zero(parallel->alloc, sizeof *p);
     if (p == NULL) return E_NOMEM;
@@ -67,8 +85,9 @@ int convert__packer_new(const struct parallel *parallel, struct backend_build *b
     p->ring.arg = p;
     convert__ring_init(&p->ring, NULL);
     for (size_t i = 0; i < p->ring.count; i++) {
-        p->ring.batch[i].writer.encoding = encoding;
-        p->ring.batch[i].writer.effort = effort;
+        p->ring.batch[i].writer.encoding = how.encoding;
+        p->ring.batch[i].writer.effort = how.effort;
+        p->ring.batch[i].writer.retry_effort = how.retry_effort;
     }
     *out = p;
     return 0;

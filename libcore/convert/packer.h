@@ -8,11 +8,16 @@
 
 struct convert__packer;
 
-/* Gives `*out`, which borrows both pointers. `build` has the format of `encoding`, without
+/* As in `struct row_writer`. */
+struct convert__packing {
+    struct backend_encoding encoding;
+    enum backend_effort effort, retry_effort;
+};
+
+/* Gives `*out`, which borrows both pointers. `build` has the format of `how`, without
  * compression. Errors: E_NOMEM. */
 int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
-                        struct backend_encoding encoding, enum backend_effort effort,
-                        struct convert__packer **out);
+                        struct convert__packing how, struct convert__packer **out);
 
 /* Waits for its threads, and drops the rows that were not flushed. NULL is allowed. */
 void convert__packer_free(struct convert__packer *p);
@@ -20,6 +25,10 @@ void convert__packer_free(struct convert__packer *p);
 /* As backend_build_put(), but the row may wait, and an error may be that of an earlier row. */
 int convert__packer_put(struct convert__packer *p, enum table t, struct bytes key,
                         struct bytes value, struct errmsg *em);
+
+/* Likewise for backend_build_put_packed(). The row goes through row_pack_again(). */
+int convert__packer_put_packed(struct convert__packer *p, const struct row *row,
+                               const struct row_head *head, struct errmsg *em);
 
 /* Gives all waiting rows to the builder. Errors: as backend_build_put(). */
 int convert__packer_flush(struct convert__packer *p, struct errmsg *em);

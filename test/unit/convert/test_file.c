@@ -394,6 +394,41 @@ static void a_second_attempt_shows_and_counts_each_row_once(void **state)
     world_deinit(&w);
 }
 
+static void compress_again(struct world *w, const char *path, bool densely, const char *to)
+{
+    struct convert_source from = {.o = &w->o, .path = path};
+    const struct convert_copy copy = {
+        .from = &from, .rows = CONVERT_ROWS_SMALLEST, .densely = densely};
+    assert_int_equal(convert_source_open(&from, &w->em), 0);
+    assert_int_equal(convert_copy(&copy, to, NULL, &w->em), 0);
+    convert_source_close(&from);
+}
+
+static void rows_are_compressed_again_on_several_threads_and_never_grow(void **state)
+{
+    for (int threads = 0; threads < 2; threads++) {
+        struct world w;
+        world_init(&w);
+        const struct parallel parallel = {w.o.alloc, one_core, start_late, join_late};
+        put_compressible(&w);
+        convert_within(&w, 1, "dense");
+        convert_within(&w, 0, "tight");
+        w.o.parallel = threads ? &parallel : NULL;
+        starts = 0;
+        compress_again(&w, "tight", true, "shrunk");
+        assert_int_equal(starts > 0, threads);
+        expect_same_file(&w, "dense", "shrunk");
+        w.o.dense_bytes = 1; /* as for a store of over half the quota when uncompressed */
+        compress_again(&w, "tight", false, "still tight");
+        expect_same_file(&w, "tight", "still tight");
+        compress_again(&w, "dense", false, "kept");
+        expect_same_file(&w, "dense", "kept");
+        compress_again(&w, "dense", true, "still dense");
+        expect_same_file(&w, "dense", "still dense");
+        world_deinit(&w);
+    }
+}
+
 /* The copy takes the row as it is, so only the read-back can find it. */
 static void the_read_back_decompresses_every_row(void **state)
 {
@@ -581,6 +616,7 @@ int main(void)
         cmocka_unit_test(a_store_is_dense_unless_it_is_known_to_fit),
         cmocka_unit_test(a_store_is_dense_only_if_it_would_exceed_half_the_quota),
         cmocka_unit_test(a_second_attempt_shows_and_counts_each_row_once),
+        cmocka_unit_test(rows_are_compressed_again_on_several_threads_and_never_grow),
         cmocka_unit_test(the_read_back_decompresses_every_row),
         cmocka_unit_test(rows_laid_over_replace_add_and_remove),
         cmocka_unit_test(kinds_are_told_apart),
