@@ -209,11 +209,11 @@ static void count_portion(struct server *s, const struct store_item *item,
     text_size(in_use_bytes, in_use);
     LOG(s->log, LOG_INFO, "finished scheduled compaction",
         LOGF_INT("compact-revision", item->compaction.rev), LOGF_DURATION("took", (int64_t)took_ns),
-        LOGF_DURATION("paused", (int64_t)item->compaction.paused_ns),
         LOGF_UINT("number-of-keys-compacted", sum.rows), LOGF_UINT("hash", sum.hash),
         LOGF_UINT("current-db-size-bytes", bytes), LOGF_STR("current-db-size", size),
         LOGF_UINT("current-db-size-in-use-bytes", in_use_bytes),
-        LOGF_STR("current-db-size-in-use", in_use));
+        LOGF_STR("current-db-size-in-use", in_use),
+        LOGF_DURATION("paused", (int64_t)item->compaction.paused_ns));
 }
 
 static bool commit(struct server *s, struct store_item *item, struct list *more,

@@ -90,7 +90,7 @@ def a_compaction_is_logged_once(folder):
     (line,) = logged(member, "finished scheduled compaction")
     expect((line["compact-revision"], line["number-of-keys-compacted"]), (4, 2))
     sizes = [f"current-db-size{part}" for part in ("-bytes", "", "-in-use-bytes", "-in-use")]
-    expect(list(line)[5:], ["took", "number-of-keys-compacted", "hash", *sizes])
+    expect(list(line)[5:], ["took", "number-of-keys-compacted", "hash", *sizes, "paused"])
 
 
 def back_up_and_recover(folder, member, keys, size):
