@@ -67,14 +67,23 @@ static void on_pause(struct task *t)
         loop_timer_start(s->control.pause_timer, item->pause_ms, 0);
 }
 
-/* A later compaction shows that the pauses have used up a whole interval. Until its history has
- * gone, the file grows, which must not bring the store near its quota. */
-static bool is_urgent(const struct server *s, const struct mvcc_compact *job)
+/* Until its history has gone, the file and the index grow. An automatic defragmentation, and the
+ * entries of a member that catches up, then wait for the compaction too. */
+static bool is_cramped(const struct server *s)
 {
     const int64_t quota = server__quota_bytes(s);
+    const int64_t bytes =
+        (int64_t)(atomic_load(&s->store.db_in_use_bytes) + mvcc_run_bytes(s->mvcc));
+    return (quota > 0 && bytes > quota / 2) || bytes > atomic_load(&s->space.room) ||
+           atomic_load(&s->pressure.quota_warning) != 0 ||
+           atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
+}
+
+/* A later compaction shows that the pauses have used up a whole interval. */
+static bool is_urgent(const struct server *s, const struct mvcc_compact *job)
+{
     return server__hurries(s) || atomic_load(&s->status.compaction_awaited) ||
-           mvcc_compacted(s->mvcc) > mvcc_compact_rev(job) ||
-           (quota > 0 && atomic_load(&s->store.db_in_use_bytes) > (uint64_t)quota / 2);
+           mvcc_compacted(s->mvcc) > mvcc_compact_rev(job) || is_cramped(s);
 }
 
 static uint64_t pause_ms(const struct server *s, const struct mvcc_compact *job, uint64_t queued_ns)

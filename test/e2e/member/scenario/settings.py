@@ -11,6 +11,7 @@ import subprocess
 import urllib.request
 
 from background import Background
+from disks import MB, fill_under, member_on, status, volume
 from h2 import frame, header
 from harness import BIN, Member, expect, expect_in, free_ports, until
 from metrics import lines, samples
@@ -54,13 +55,15 @@ def a_compaction_goes_by_batches_with_pauses(folder):
     expect((m.hash_kv()[1], m.ctl("get", "k")), (101, "k\n100\n"))
 
 
-def pauses_beside_a_busy_process(folder, *flags, physical=False, value=b""):
+def pauses_beside_a_busy_process(folder, *flags, physical=False, then=None, disk=None):
+    """`then` gets the member and a client once the history is written."""
     pinned = ("taskset", "-c", str(min(os.sched_getaffinity(0))))
-    m = Member(folder, "--compaction-batch-limit=2", *flags, wrap=pinned).start()
+    m = member_on(folder, disk or folder, "--compaction-batch-limit=2", *flags, wrap=pinned).start()
     with Raw(m.endpoint) as raw:
-        expect(raw.put("stays", value).code, 0)
-        for i in range(40):
+        for i in range(41):
             raw.put("k", str(i))
+        if then:
+            then(m, raw)
         busy = Background(folder, [*pinned, "sh", "-c", "echo busy; while :; do :; done"])
         busy.wait_for("busy")
         expect(raw.compact(42, physical).code, 0)
@@ -70,13 +73,52 @@ def pauses_beside_a_busy_process(folder, *flags, physical=False, value=b""):
     return line["paused"] != "0s"
 
 
+def put_megabytes(raw, count):
+    for i in range(count):
+        expect(raw.put(f"large{i}", os.urandom(1100000)).code, 0)
+
+
 def a_compaction_yields_a_busy_processor(folder):
     def pauses(name, *flags, **how):
         os.mkdir(f"{folder}/{name}")
         return pauses_beside_a_busy_process(f"{folder}/{name}", *flags, **how)
     expect(pauses("ordinary"), True)
     expect(pauses("awaited", physical=True), False)
-    expect(pauses("half", "--quota-backend-bytes=2000000", value=os.urandom(1100000)), False)
+    quota = "--quota-backend-bytes=2000000"
+    expect(pauses("half", quota, then=lambda m, raw: put_megabytes(raw, 1)), False)
+
+
+def a_compaction_hurries_on_a_small_disk(folder):
+    def crowd(m, raw):
+        put_megabytes(raw, 15)
+        m.ctl("snapshot", "save", f"{folder}/backup.db")  # waits for the store's commit
+        fill_under(m, path, 10 * MB)
+        until(lambda: 0 < samples(m)["etcd_server_disk_room_bytes"] < 15 * MB, "little room")
+    with volume(folder, "tmpfs", 250) as path:
+        expect(pauses_beside_a_busy_process(folder, then=crowd, disk=path), False)
+
+
+def a_compaction_hurries_if_memory_is_short(folder):
+    def grow_index(m, raw):
+        def sheds():
+            for _ in range(10):
+                raw.put(os.urandom(15000).hex(), "v")
+            return samples(m)["etcd_server_memory_shedding"] > 0
+        until(sheds, "a shortage of memory", 60, 0)
+    expect(pauses_beside_a_busy_process(folder, "--memory-limit=64MiB", then=grow_index), False)
+
+
+def a_compaction_hurries_if_free_pages_fill_the_quota(folder):
+    m = member_on(folder, folder).start()
+    with Raw(m.endpoint) as raw:
+        for _ in range(8):
+            put_megabytes(raw, 1)
+        expect(raw.compact(9, True).code, 0)
+    quota = status(m)["dbSize"] * 100 // 85
+    m.stop()
+    os.mkdir(f"{folder}/again")
+    flag = f"--quota-backend-bytes={quota}"
+    expect(pauses_beside_a_busy_process(f"{folder}/again", flag, disk=folder), False)
 
 
 def a_batch_counts_the_revisions_that_stay(folder):
@@ -323,6 +365,12 @@ def add(tap):
                   a_compaction_goes_by_batches_with_pauses)
     tap.long_case("settings: a compaction yields a busy processor, unless it is urgent",
                   a_compaction_yields_a_busy_processor)
+    tap.long_case("settings: a compaction hurries on a small disk",
+                  a_compaction_hurries_on_a_small_disk)
+    tap.long_case("settings: a compaction hurries if memory is short",
+                  a_compaction_hurries_if_memory_is_short)
+    tap.long_case("settings: a compaction hurries if free pages fill the quota",
+                  a_compaction_hurries_if_free_pages_fill_the_quota)
     tap.long_case("settings: .snap files are purged periodically",
                   snap_files_are_purged_periodically)
     tap.long_case("settings: half a header is dropped in seconds", half_a_header_is_dropped)
