@@ -386,7 +386,7 @@ static void warn_of_quota(struct utl *u, const struct utl_dir_values *v, uint64_
 {
     char size[TEXT_SIZE_BYTES_MAX];
     char most[TEXT_SIZE_BYTES_MAX];
-    int64_t quota = v->quota_bytes != 0 ? v->quota_bytes : APPLY_QUOTA_BYTES_DEFAULT;
+    int64_t quota = apply_quota_bytes(v->quota_bytes);
     if (quota < 0 || bytes <= (uint64_t)quota) return;
     text_size(bytes, size);
     text_size((uint64_t)quota, most);

@@ -153,9 +153,7 @@ uint64_t apply_store_bytes(const struct apply *a)
 bool apply_quota_has_room(const struct apply *a, uint64_t cost)
 {
     if (cost == 0 || a->config.quota_bytes < 0) return true;
-    uint64_t quota = a->config.quota_bytes == 0 ? (uint64_t)APPLY_QUOTA_BYTES_DEFAULT
-                                                : (uint64_t)a->config.quota_bytes;
-    return apply_store_bytes(a) + cost < quota;
+    return apply_store_bytes(a) + cost < (uint64_t)apply_quota_bytes(a->config.quota_bytes);
 }
 
 const struct apply_counts *apply_counts(const struct apply *a)

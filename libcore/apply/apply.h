@@ -45,6 +45,12 @@ struct apply;
 /* --quota-backend-bytes 0 means this. */
 #define APPLY_QUOTA_BYTES_DEFAULT (2LL * 1024 * 1024 * 1024)
 
+/* Returns the quota that a value of that flag stands for; a negative number if there is none. */
+static inline int64_t apply_quota_bytes(int64_t configured)
+{
+    return configured == 0 ? APPLY_QUOTA_BYTES_DEFAULT : configured;
+}
+
 struct apply_config {
     uint64_t member_id;         /* our own */
     struct mvcc *mvcc;          /* borrowed for life */

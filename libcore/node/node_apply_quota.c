@@ -15,9 +15,8 @@ enum { RUNS_SHARE = 2, COMPACTION_SHARE = 4 };
 
 static uint64_t quota_bytes(const struct node_apply *n)
 {
-    const int64_t quota = n->opts.apply.quota_bytes;
-    ASSERT(quota >= 0);
-    return (uint64_t)(quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota);
+    ASSERT(n->opts.apply.quota_bytes >= 0);
+    return (uint64_t)apply_quota_bytes(n->opts.apply.quota_bytes);
 }
 
 /* The quota counts the runs uncompressed, and as if the file had no free pages for them. */

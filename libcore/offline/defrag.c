@@ -9,7 +9,7 @@ static const struct convert_scan all = {.row = NULL};
 
 static struct convert_copy copy_of(const struct offline__target *t, struct offline_defrag_how how)
 {
-    const int64_t quota = how.quota_bytes != 0 ? how.quota_bytes : APPLY_QUOTA_BYTES_DEFAULT;
+    const int64_t quota = apply_quota_bytes(how.quota_bytes);
     struct convert_copy c = offline__target_copy(t);
     /* The file may be mostly free pages, which the uncompressed size does not count. */
     uint64_t bytes = c.from->total_bytes;

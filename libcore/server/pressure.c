@@ -58,8 +58,7 @@ bool pressure_wants_trim(int64_t *least_slack, uint64_t resident, uint64_t used)
 
 int64_t server__quota_bytes(const struct server *s)
 {
-    const int64_t quota = s->config->quota_backend_bytes;
-    return quota == 0 ? APPLY_QUOTA_BYTES_DEFAULT : quota;
+    return apply_quota_bytes(s->config->quota_backend_bytes);
 }
 
 void server__note_quota(struct server *s, uint64_t bytes)

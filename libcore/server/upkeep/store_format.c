@@ -41,8 +41,7 @@ struct backend_quota server__store_quota(const struct server *s)
 {
     const struct config *c = s->config;
     if (c->quota_backend_bytes < 0) return (struct backend_quota){.bytes = 0};
-    const uint64_t bytes = c->quota_backend_bytes > 0 ? (uint64_t)c->quota_backend_bytes
-                                                      : APPLY_QUOTA_BYTES_DEFAULT;
+    const uint64_t bytes = (uint64_t)server__quota_bytes(s);
     return (struct backend_quota){bytes, bytes / 100 * c->quota_reserve, c->quota_backend_in_use};
 }
 
@@ -76,9 +75,8 @@ bool server__store_needs_recompression(const struct server *s)
 
 uint64_t server__dense_bytes(const struct server *s)
 {
-    const int64_t quota = s->config->quota_backend_bytes;
-    if (quota < 0) return UINT64_MAX;
-    return (quota > 0 ? (uint64_t)quota : APPLY_QUOTA_BYTES_DEFAULT) / 2;
+    const int64_t quota = server__quota_bytes(s);
+    return quota < 0 ? UINT64_MAX : (uint64_t)quota / 2;
 }
 
 static void on_damage(struct server *s, struct call_item *call)
