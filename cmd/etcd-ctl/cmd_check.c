@@ -4,6 +4,7 @@
 #include "check.h"
 #include "cli/kv.h"
 #include "os/proc.h"
+#include "pb/pack.h"
 
 struct ctl_check_values {
     struct bytes load, prefix;
@@ -60,8 +61,8 @@ static int refuse_keys(struct ctl *ctl, const struct cli_call *call, struct byte
                        struct bytes end, const char *quote, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = cli_data(prefix);
-    request.range_end = cli_data(end);
+    request.key = pb_binary(prefix);
+    request.range_end = pb_binary(end);
     request.limit = 1;
     const Etcdserverpb__RangeResponse *r = call_patiently(ctl, NULL, LOOK_S, &request.base, em);
     if (r == NULL || r->n_kvs == 0) return r == NULL ? CLI_ERROR : CLI_OK;
@@ -74,8 +75,8 @@ static int delete_keys(struct ctl *ctl, struct bytes prefix, struct bytes end, i
                        struct errmsg *em)
 {
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    request.key = cli_data(prefix);
-    request.range_end = cli_data(end);
+    request.key = pb_binary(prefix);
+    request.range_end = pb_binary(end);
     const Etcdserverpb__DeleteRangeResponse *answer =
         call_patiently(ctl, NULL, CLEAN_S, &request.base, em);
     if (answer == NULL) return CLI_ERROR;

@@ -6,6 +6,7 @@
 #include "grpc_health_v1.pb-c.h"
 #include "os/heap.h"
 #include "os/thread.h"
+#include "pb/pack.h"
 
 struct ctl_hashkv_values {
     int64_t revision;
@@ -207,7 +208,7 @@ static void check_with(struct check *k)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc aside = k->rpc;
-    request.key = cli_data(bytes_str("health"));
+    request.key = pb_binary(bytes_str("health"));
     uint64_t start = ctl_now_ns();
     (void)ctl_call(k->ctl, &k->rpc, &request.base, &k->why);
     k->took_ns = (int64_t)(ctl_now_ns() - start);

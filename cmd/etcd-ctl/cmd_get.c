@@ -96,11 +96,11 @@ static int take_first(struct reading *r, const Etcdserverpb__RangeResponse *firs
 /* One of a chunk or a page. */
 static int take_pair(struct reading *r, const struct pb_kv *kv, struct errmsg *em)
 {
-    r->pair.key = cli_data(kv->key);
+    r->pair.key = pb_binary(kv->key);
     r->pair.create_revision = kv->create_revision;
     r->pair.mod_revision = kv->mod_revision;
     r->pair.version = kv->version;
-    r->pair.value = cli_data(kv->value);
+    r->pair.value = pb_binary(kv->value);
     r->pair.lease = kv->lease;
     return get_show_pair(r->show, &r->pair, em);
 }
@@ -233,7 +233,7 @@ static int turn_page(struct reading *r, struct client_window *w, const struct pa
     if (!client_window_has_next(w)) r->done = true;
     if (r->done) return CLI_OK;
     const int rc = client_window_advance(w, &r->next);
-    r->request.key = cli_data(buf_bytes(&r->next));
+    r->request.key = pb_binary(buf_bytes(&r->next));
     return cli_explain(rc, em);
 }
 
@@ -245,7 +245,7 @@ static int read_page(struct reading *r, struct client_window *w, struct errmsg *
     struct page page = {.more = false};
     if (client_window_place(w, bytes_of(r->request.key.data, r->request.key.len), &end) < 0)
         return cli_fail_rc(em, E_NOMEM);
-    r->request.range_end = cli_data(end);
+    r->request.range_end = pb_binary(end);
     int64_t limit = r->request.limit;
     r->request.limit = limit > 0 && limit < rows ? limit : rows;
     int status = pack(r, &body, em);

@@ -9,6 +9,7 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "pb/compare.h"
+#include "pb/pack.h"
 #include "transfer/bulk.h"
 
 struct ctl_compaction_values {
@@ -48,10 +49,10 @@ static int write_if(struct ctl *ctl, struct cli_call *call, const struct cli_if_
     if (by_value) {
         Etcdserverpb__Compare *c = &w->conditions[w->condition_count++];
         etcdserverpb__compare__init(c);
-        c->key = cli_data(key);
+        c->key = pb_binary(key);
         c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
         c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-        c->value = cli_data(v->value);
+        c->value = pb_binary(v->value);
     }
     int status = key_write_if(ctl, w, em);
     if (status != CLI_CONDITION_FALSE) return status;

@@ -4,8 +4,6 @@
 
 #include <stddef.h>
 
-#include <protobuf-c/protobuf-c.h>
-
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/errmsg.h"
@@ -44,12 +42,6 @@ int cli_explain(int rc, struct errmsg *em);
 
 /* Sets the text of `em`, which may be NULL, and is E_INVAL. */
 #define CLI_INVALID(em, ...) (errmsg_set(em, __VA_ARGS__), E_INVAL)
-
-/* Returns `s` for a request of protobuf-c, which has no const, and never writes. */
-static inline ProtobufCBinaryData cli_data(struct bytes s)
-{
-    return (ProtobufCBinaryData){s.len, (uint8_t *)(uintptr_t)s.data};
-}
 
 bool cli_words_have(const struct cli_words *words, struct bytes word);
 

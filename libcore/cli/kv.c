@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "base/text.h"
+#include "pb/pack.h"
 
 #define GET(field) offsetof(struct cli_get_values, field)
 #define PUT(field) offsetof(struct cli_put_values, field)
@@ -233,8 +234,8 @@ int cli_get_request(const struct cli_get_values *v, const struct cli_words *args
     struct bytes key = args->items[0];
     struct bytes end = args->count > 1 ? args->items[1] : BYTES_EMPTY;
     if (cli_widen(&key, v->prefix, v->from_key, arena, &end) < 0) return cli_fail_rc(em, E_NOMEM);
-    out->key = cli_data(key);
-    out->range_end = cli_data(end);
+    out->key = pb_binary(key);
+    out->range_end = pb_binary(end);
     out->limit = v->limit;
     out->serializable = serializable;
     out->keys_only = v->keys_only;
@@ -278,8 +279,8 @@ int cli_put_request(const struct cli_put_values *v, const struct cli_words *args
     if (cli_put_wants_input(v, args) && input.len == 0) return cli_fail(em, CLI_BAD_ARGS, NO_VALUE);
     int status = cli_put_lease(v, &out->lease, em);
     if (status != CLI_OK) return status;
-    out->key = cli_data(args->items[0]);
-    if (!v->ignore_value) out->value = cli_data(args->count > 1 ? args->items[1] : input);
+    out->key = pb_binary(args->items[0]);
+    if (!v->ignore_value) out->value = pb_binary(args->count > 1 ? args->items[1] : input);
     out->prev_kv = v->prev_kv;
     out->ignore_value = v->ignore_value;
     out->ignore_lease = v->ignore_lease;
@@ -305,8 +306,8 @@ int cli_del_request(const struct cli_del_values *v, const struct cli_words *args
     struct bytes key = args->items[0];
     struct bytes end = args->count > 1 ? args->items[1] : BYTES_EMPTY;
     if (cli_widen(&key, v->prefix, v->from_key, arena, &end) < 0) return cli_fail_rc(em, E_NOMEM);
-    out->key = cli_data(key);
-    out->range_end = cli_data(end);
+    out->key = pb_binary(key);
+    out->range_end = pb_binary(end);
     out->prev_kv = v->prev_kv;
     return CLI_OK;
 }

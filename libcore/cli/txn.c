@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "cli/kv.h"
 #include "cli/strict.h"
+#include "pb/pack.h"
 
 enum { MESSAGE_BYTES_MAX = 64 * 1024 };
 
@@ -181,10 +182,10 @@ static int compare_line(struct cli_txn *t, struct bytes line, struct errmsg *em)
                         (int)p.op.len, (const char *)p.op.data);
     }
     c.target = target->target;
-    c.key = cli_data(p.key);
+    c.key = pb_binary(p.key);
     c.target_union_case = target->which;
     c.version = number; /* all numbers of the union lie in the same place */
-    if (target->base == 0) c.value = cli_data(p.value);
+    if (target->base == 0) c.value = pb_binary(p.value);
     return add_compare(t, &c, em);
 }
 

@@ -4,6 +4,7 @@
 #include <strings.h>
 
 #include "base/assert.h"
+#include "pb/pack.h"
 
 enum { REQUEST_BYTES_MAX = 128 };
 
@@ -25,7 +26,7 @@ static void set_pointer(ProtobufCMessage *m, const char *name, const void *value
 static void set_bytes(ProtobufCMessage *m, const char *name, struct bytes value)
 {
     ProtobufCBinaryData *field = field_of(m, name);
-    if (field != NULL) *field = cli_data(value);
+    if (field != NULL) *field = pb_binary(value);
 }
 
 int auth_call(struct ctl *ctl, const struct auth_request *q, void *response, int *rc,

@@ -13,6 +13,7 @@
 #include "../keys/get_show.h"
 #include "cli/kv.h"
 #include "os/heap.h"
+#include "pb/pack.h"
 #include "pb/wire.h"
 #include "plan_int.h"
 #include "signals.h"
@@ -30,7 +31,7 @@ static void list(struct plan *p, const struct pb_kv *stored, const struct pb_kv 
     struct ctl *ctl = p->out.ctl;
     struct pb_kv shown = wanted != NULL ? *wanted : *stored;
     Mvccpb__KeyValue key = MVCCPB__KEY_VALUE__INIT;
-    key.key = cli_data(shown.key);
+    key.key = pb_binary(shown.key);
     shown.mod_revision = shown.create_revision = shown.version = 0;
     if (wanted != NULL && p->rules.leases == PLAN_LEASES_COPIED) plan__check_lease(p, wanted);
     if (p->shares_terminal) cli_bar_end(&p->out.bar);
@@ -135,7 +136,7 @@ static int rehearse(struct plan *p, struct op op)
     if (op.key.data == NULL) return E_NOMEM;
     p->rehearsal->ops[b->count] = op;
     b->requests[b->count] = (Etcdserverpb__RangeRequest)ETCDSERVERPB__RANGE_REQUEST__INIT;
-    b->requests[b->count].key = cli_data(op.key);
+    b->requests[b->count].key = pb_binary(op.key);
     b->requests[b->count].keys_only = true;
     return key_batch_add(b) || p->rehearsal->is_typed ? plan__settle_rehearsal(p, p->out.em) : 0;
 }

@@ -2,6 +2,7 @@
 #include "../keys/call.h"
 #include "base/text.h"
 #include "follower.h"
+#include "pb/pack.h"
 
 enum { LOGIN_PAUSE_NS = 100 * 1000 * 1000 };
 
@@ -33,7 +34,7 @@ static int await_goal(struct session *s, void *arg, struct errmsg *em)
 {
     struct key_goal *goal = arg;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = cli_data(goal->key);
+    request.key = pb_binary(goal->key);
     request.keys_only = goal->value == NULL;
     return follow_keys(s->ctl, &request, &s->ctl->err, check_goal, goal, em);
 }

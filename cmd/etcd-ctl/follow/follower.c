@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "../keys/call.h"
+#include "pb/pack.h"
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
@@ -39,7 +40,7 @@ static int read_at(struct follower *f, int64_t *revision)
     struct ctl_rpc rpc = {.arena = &arena, .persists = !f->impatient};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct errmsg ignored = {""};
-    request.key = cli_data(key.len > 0 ? key : bytes_of("", 1));
+    request.key = pb_binary(key.len > 0 ? key : bytes_of("", 1));
     request.revision = *revision;
     request.count_only = true;
     arena_init(&arena, f->ctl->arena.alloc, KEY_RESPONSE_BYTES_MAX);

@@ -1,6 +1,8 @@
 /* Requests and messages that several commands on keys use; see call.h. */
 #include "call.h"
 
+#include "pb/pack.h"
+
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -111,7 +113,7 @@ int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc rpc = {.transient = true};
-    request.key = cli_data(key);
+    request.key = pb_binary(key);
     request.revision = revision;
     const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
     *out = r != NULL && r->n_kvs > 0 ? key_pair(r->kvs[0]) : (struct pb_kv){.key = key};

@@ -14,6 +14,7 @@
 #include "os/signal.h"
 #include "os/thread.h"
 #include "pb/compare.h"
+#include "pb/pack.h"
 
 enum { PAUSE_MS = 8, PAUSE_MS_MAX = 1000, TRIES_MAX = 10 * 1000 };
 
@@ -81,8 +82,8 @@ static int store(struct update *u, const struct pb_kv *old, struct errmsg *em)
     if (value.len == 0 && !was_empty && !u->v->allow_empty)
         return cli_fail(em, CLI_ERROR,
                         "the command printed nothing; to store an empty value, add --allow-empty");
-    put.key = cli_data(u->key);
-    put.value = cli_data(value);
+    put.key = pb_binary(u->key);
+    put.value = pb_binary(value);
     put.ignore_lease = old->lease != 0;
     int status = key_write_if(u->ctl, &w, em);
     u->conflict = status == CLI_CONDITION_FALSE;

@@ -4,6 +4,7 @@
 #include "call.h"
 #include "cli/kv.h"
 #include "os/heap.h"
+#include "pb/pack.h"
 
 /* A Range is limited by rows, so their number follows the size of the last page. */
 enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
@@ -37,8 +38,8 @@ static int request_page(struct key_pager *p, struct errmsg *em)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct bytes end;
     if (client_window_place(&p->window, buf_bytes(&p->from), &end) < 0) return out_of_memory(em);
-    request.key = cli_data(buf_bytes(&p->from));
-    request.range_end = cli_data(end);
+    request.key = pb_binary(buf_bytes(&p->from));
+    request.range_end = pb_binary(end);
     request.revision = p->revision;
     request.limit = p->rows;
     request.keys_only = p->keys_only;

@@ -8,6 +8,7 @@
 #include "../keys/call.h"
 #include "os/seed.h"
 #include "os/signal.h"
+#include "pb/pack.h"
 #include "supervise.h"
 
 enum { PAUSE_MS = 50, PAUSE_MS_MAX = 2000 /* before each attempt to get a new lease */ };
@@ -29,8 +30,8 @@ struct registration {
 static int put_key(struct session *s, struct registration *r, struct errmsg *em)
 {
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
-    request.key = cli_data(r->key);
-    request.value = cli_data(r->value);
+    request.key = pb_binary(r->key);
+    request.value = pb_binary(r->value);
     request.lease = s->lease;
     r->unleased = false;
     return ctl_call(s->ctl, CTL_PERSISTENT, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
@@ -64,7 +65,7 @@ static int maintain(struct session *s, void *arg, struct errmsg *em)
 {
     struct registration *r = arg;
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = cli_data(r->key); /* with its value: upstream omits the lease with keys_only */
+    request.key = pb_binary(r->key); /* with its value: upstream omits the lease with keys_only */
     int status = r->announced ? CLI_OK : announce(s, r, em);
     while (status == CLI_OK && follow_keys(s->ctl, &request, NULL, check_key, r, em) == CLI_OK)
         status = put_key(s, r, em);

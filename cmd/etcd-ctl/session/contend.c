@@ -8,6 +8,7 @@
 #include "../keys/call.h"
 #include "base/text.h"
 #include "os/seed.h"
+#include "pb/pack.h"
 
 enum {
     PAUSE_MS = 100, /* after a watch that was refused */
@@ -126,7 +127,7 @@ static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
 static int show_key(struct ctl *ctl, struct bytes key, struct errmsg *em)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = cli_data(key);
+    request.key = pb_binary(key);
     const Etcdserverpb__RangeResponse *r = ctl_call(ctl, CTL_PERSISTENT, &request.base, em);
     if (r == NULL) return CLI_ERROR;
     if (r->n_kvs == 0) return cli_fail(em, CLI_ERROR, "lock lost on init");
@@ -227,7 +228,7 @@ static int delete_key(struct session *s, void *arg, struct errmsg *em)
     Etcdserverpb__DeleteRangeRequest request = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
     struct ctl_rpc rpc = {.repeats = true /* no other contender has this key */,
                           .needs_leader = true};
-    request.key = cli_data(c->claim.key);
+    request.key = pb_binary(c->claim.key);
     return ctl_call(s->ctl, &rpc, &request.base, em) == NULL ? CLI_ERROR : CLI_OK;
 }
 
