@@ -12,9 +12,10 @@
 #include "cli/bar.h"
 #include "os/heap.h"
 #include "os/signal.h"
+#include "pb/pack.h"
 #include "pb/wire.h"
 
-enum { KEY = 1, VALUE = 2, BODY_BYTES_MAX = INT32_MAX };
+enum { BODY_BYTES_MAX = INT32_MAX };
 
 #define NS_PER_S UINT64_C(1000000000)
 #define LATE_NS  (20 * NS_PER_S / 1000) /* what is made up for at most */
@@ -84,10 +85,10 @@ static int make_body(struct run *run)
     if (rc < 0) return rc;
     memset(run->key.data + prefix, 0, l->key_bytes + l->value_bytes);
     (void)pb_write_varint(run->key.data + prefix, prng_next(&run->random) >> 1);
-    rc = pb_put_bytes(&run->body, KEY, bytes_of(run->key.data, prefix + l->key_bytes));
-    if (rc < 0) return rc;
-    return pb_put_bytes(&run->body, VALUE,
-                        bytes_of(run->key.data + prefix + l->key_bytes, l->value_bytes));
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    put.key = pb_binary(bytes_of(run->key.data, prefix + l->key_bytes));
+    put.value = pb_binary(bytes_of(run->key.data + put.key.len, l->value_bytes));
+    return pb_pack(&put.base, &run->body);
 }
 
 static void start_one(struct run *run)

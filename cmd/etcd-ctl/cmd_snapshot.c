@@ -16,6 +16,7 @@
 #include "os/parallel.h"
 #include "os/part_file.h"
 #include "os/sha256.h"
+#include "pb/unpack.h"
 #include "pb/wire.h"
 
 struct ctl_snapshot_values {
@@ -29,8 +30,7 @@ enum {
     VERSION_BYTES = 64
 };
 
-/* Field numbers of SnapshotResponse. */
-enum { REMAINING = 2, BLOB = 3, VERSION = 4 };
+enum { VERSION = 4 }; /* the string of a SnapshotResponse */
 
 struct saving {
     struct ctl *ctl;
@@ -98,18 +98,14 @@ static int write_piece(struct saving *s, struct bytes data, struct errmsg *em)
 
 static int take_piece(struct saving *s, struct bytes message, struct errmsg *em)
 {
-    struct pb_reader r = pb_reader_of(message);
-    struct pb_field f;
-    int rc = 0;
-    while ((rc = pb_next(&r, &f)) > 0) {
-        if (f.number == REMAINING) s->remaining = f.value;
-        if (f.number == VERSION && s->version[0] == '\0' && f.data.len < VERSION_BYTES)
-            snprintf(s->version, VERSION_BYTES, "%.*s", (int)f.data.len,
-                     f.data.len == 0 ? "" : (const char *)f.data.data);
-        int status = f.number == BLOB ? write_piece(s, f.data, em) : CLI_OK;
-        if (status != CLI_OK) return status;
-    }
-    return rc < 0 ? cli_fail(em, CLI_INTERRUPTED, "%s", err_text(rc)) : CLI_OK;
+    Etcdserverpb__SnapshotResponse m = ETCDSERVERPB__SNAPSHOT_RESPONSE__INIT;
+    const int rc = pb_unpack_flat(message, &m.base);
+    if (rc < 0) return cli_fail(em, CLI_INTERRUPTED, "%s", err_text(rc));
+    const struct bytes version = pb_last(message, VERSION);
+    if (s->version[0] == '\0' && version.len > 0 && version.len < VERSION_BYTES)
+        snprintf(s->version, VERSION_BYTES, "%.*s", (int)version.len, (const char *)version.data);
+    s->remaining = m.remaining_bytes;
+    return write_piece(s, bytes_of(m.blob.data, m.blob.len), em);
 }
 
 static int read_stream(struct saving *s, struct client_stream *stream, uint64_t stall_ns,

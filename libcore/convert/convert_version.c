@@ -94,17 +94,13 @@ static int check_plan(etcd_version from, etcd_version to, struct errmsg *em)
 static int entry_needs(struct bytes request, etcd_version *out)
 {
     struct pb_reader r = pb_reader_of(request);
-    struct pb_field f, inner;
+    struct pb_field f;
     int rc = 0;
     while ((rc = pb_next(&r, &f)) == 1) {
         if (f.number != VERSION_TEST_FIELD || f.wire != PB_WIRE_LEN) continue;
         if (*out < ETCD_VERSION(3, 6)) *out = ETCD_VERSION(3, 6);
-        struct pb_reader test = pb_reader_of(f.data);
-        while (pb_next(&test, &inner) == 1) {
-            bool is_text = inner.number == VERSION_TEST_TEXT && inner.wire == PB_WIRE_LEN;
-            const etcd_version named = is_text ? etcd_version_parse(inner.data) : 0;
-            if (*out < named) *out = named;
-        }
+        const etcd_version named = etcd_version_parse(pb_last(f.data, VERSION_TEST_TEXT));
+        if (*out < named) *out = named;
     }
     return rc < 0 ? E_CORRUPT : 0;
 }

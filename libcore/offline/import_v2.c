@@ -12,17 +12,18 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "etcdserverpb.pb-c.h"
 #include "membership/membership.h"
 #include "offline/dir/dir.h"
 #include "offline/replay/replay.h"
 #include "offline/snap_digest.h"
 #include "pb/kv.h"
+#include "pb/pack.h"
 #include "pb/wire.h"
 #include "v2/legacy.h"
 #include "v2/txn.h"
 
-/* Fields of InternalRaftRequest and RequestHeader. */
-enum { RAFT_TXN = 6, RAFT_HEADER = 100, HEADER_ID = 1, HEADER_USER = 2, HEADER_AUTH_REVISION = 3 };
+enum { RAFT_TXN = 6, RAFT_HEADER = 100 }; /* fields of InternalRaftRequest */
 enum { SEQUENCE_TXNS = 2, SHOWN_PATH_BYTES_MAX = 200 };
 
 struct import {
@@ -127,14 +128,12 @@ static int next_txn(void *arg, struct apply_entry *out, struct errmsg *em)
     } else {
         put_node(&t, &m->old.nodes[at - SEQUENCE_TXNS]);
     }
-    uint8_t header[64];
-    uint8_t *end = pb_write_uint(header, HEADER_ID, 1);
-    end = pb_write_bytes(end, HEADER_USER, bytes_str("root"));
-    end = pb_write_uint(end, HEADER_AUTH_REVISION, UINT64_MAX);
+    const Etcdserverpb__RequestHeader header = {PB_BASE(etcdserverpb__request_header), .id = 1,
+                                                .username = (char[]){"root"},
+                                                .auth_revision = UINT64_MAX};
     buf_reset(&m->entry);
     int rc = t.rc < 0 ? t.rc : pb_put_bytes(&m->entry, RAFT_TXN, buf_bytes(&m->txn));
-    if (rc == 0)
-        rc = pb_put_bytes(&m->entry, RAFT_HEADER, bytes_of(header, (size_t)(end - header)));
+    if (rc == 0) rc = pb_pack_field(RAFT_HEADER, &header.base, &m->entry);
     const struct wal_snapshot applied = m->member.applied;
     *out = (struct apply_entry){applied.index + 1 + at, applied.term, RAFT_ENTRY_NORMAL,
                                 buf_bytes(&m->entry)};

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "leasepb.pb-c.h"
+#include "pb/pack.h"
 #include "pb/unpack.h"
 #include "pb/wire.h"
 #include "server/role.h"
@@ -23,8 +24,6 @@ enum {
     MESSAGE_BYTES_MAX = 64,                /* of a request, or of a response without keys */
     HEX_BYTES_MAX = 17,
     /* Field numbers. */
-    REQUEST_ID = 1,
-    REQUEST_KEYS = 2,
     RESPONSE_HEADER = 1,
     RESPONSE_ID = 2,
     RESPONSE_TTL = 3,
@@ -197,21 +196,20 @@ static void send_request(struct forward *f, uint64_t timeout_ms, size_t i)
                                          {bytes_str(TERM_FIELD), bytes_str(term)},
                                          {bytes_str(AUTH_FIELD), bytes_str(stamp)}};
     bool renews = q->ask == NODE_LEASE_RENEW;
-    uint64_t id = (uint64_t)(renews ? q->renewals[i].id : q->id);
-    uint8_t body[MESSAGE_BYTES_MAX];
-    uint8_t *at = body;
-    if (!renews) {
-        at = pb_write_len(at, INTERNAL_MESSAGE,
-                          pb_uint_size(REQUEST_ID, id) + pb_uint_size(REQUEST_KEYS, q->keys));
-    }
-    at = pb_write_uint(at, REQUEST_ID, id);
-    if (!renews) at = pb_write_uint(at, REQUEST_KEYS, q->keys);
+    /* Without `keys`, this is also a LeaseKeepAliveRequest. */
+    Etcdserverpb__LeaseTimeToLiveRequest m = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    m.id = renews ? q->renewals[i].id : q->id;
+    m.keys = !renews && q->keys;
+    const Leasepb__LeaseInternalRequest outer = {PB_BASE(leasepb__lease_internal_request),
+                                                 .leasetimetoliverequest = &m};
+    uint8_t room[MESSAGE_BYTES_MAX];
+    const struct bytes body = pb_pack_into(renews ? &m.base : &outer.base, room, sizeof room);
     const struct peer_request req = {.url = f->url,
                                      .method = "POST",
                                      .path = renews ? "/leases" : "/leases/internal",
                                      .fields = fields,
                                      .field_count = sizeof fields / sizeof *fields,
-                                     .body = bytes_of(body, (size_t)(at - body)),
+                                     .body = body,
                                      .timeout_ms = timeout_ms,
                                      .for_client = true,
                                      .to = q->leader};
