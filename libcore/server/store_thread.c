@@ -216,6 +216,14 @@ static void count_portion(struct server *s, const struct store_item *item,
         LOGF_DURATION("paused", (int64_t)item->compaction.paused_ns));
 }
 
+static void end_rebuild_if_due(struct server *s)
+{
+    if (s->store.rebuilt_at == 0 || s->store.synced_index < s->store.rebuilt_at) return;
+    const struct storage storage = server__storage(s);
+    storage_end_rebuild(&storage);
+    s->store.rebuilt_at = 0;
+}
+
 static bool commit(struct server *s, struct store_item *item, struct list *more,
                    struct old_store *old)
 {
@@ -251,11 +259,7 @@ static bool commit(struct server *s, struct store_item *item, struct list *more,
     server__note_size(s, item);
     server__space_committed(s, item->run != NULL ? mvcc_run_index(item->run) : 0);
     if (item->run != NULL) s->store.synced_index = mvcc_run_index(item->run);
-    if (s->store.rebuilt_at != 0 && s->store.synced_index >= s->store.rebuilt_at) {
-        const struct storage storage = server__storage(s);
-        storage_end_rebuild(&storage);
-        s->store.rebuilt_at = 0;
-    }
+    end_rebuild_if_due(s);
     if (item->portion != NULL) {
         server__compact_note_wait(s, queued_ns);
         count_portion(s, item, &times);
