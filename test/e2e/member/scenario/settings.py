@@ -55,27 +55,31 @@ def a_compaction_goes_by_batches_with_pauses(folder):
     expect((m.hash_kv()[1], m.ctl("get", "k")), (101, "k\n100\n"))
 
 
-def pauses_beside_a_busy_process(folder, *flags, physical=False, then=None, disk=None):
-    """`then` gets the member and a client once the history is written."""
+def pauses_beside_a_busy_process(folder, *flags, physical=False, then=None, megabytes=1000):
+    """`then` gets the member once the history is written. The store is on a real file system,
+    since portions that never sync are too short to wait for the processor."""
     pinned = ("taskset", "-c", str(min(os.sched_getaffinity(0))))
-    m = member_on(folder, disk or folder, "--compaction-batch-limit=2", *flags, wrap=pinned).start()
-    with Raw(m.endpoint) as raw:
-        for i in range(41):
-            raw.put("k", str(i))
+    with volume(folder, "ext4", megabytes) as path:
+        m = member_on(folder, path, "--compaction-batch-limit=2", *flags, wrap=pinned).start()
+        with Raw(m.endpoint) as raw:
+            for i in range(80):
+                raw.put("k", str(i))
         if then:
-            then(m, raw)
+            then(m)
         busy = Background(folder, [*pinned, "sh", "-c", "echo busy; while :; do :; done"])
         busy.wait_for("busy")
-        expect(raw.compact(42, physical).code, 0)
-    (line,) = until(lambda: lines(m, "finished scheduled compaction"), "the end of the compaction")
-    busy.kill()
-    m.stop()
+        revision = status(m)["header"]["revision"]
+        with Raw(m.endpoint) as raw:
+            expect(raw.compact(revision, physical).code, 0)
+        (line,) = until(lambda: [line for line in lines(m, "finished scheduled compaction")
+                                 if line["compact-revision"] == revision], "its end")
     return line["paused"] != "0s"
 
 
-def put_megabytes(raw, count):
-    for i in range(count):
-        expect(raw.put(f"large{i}", os.urandom(1100000)).code, 0)
+def put_megabytes(m, keys):
+    with Raw(m.endpoint) as raw:
+        for key in keys:
+            expect(raw.put(key, os.urandom(1100000)).code, 0)
 
 
 def a_compaction_yields_a_busy_processor(folder):
@@ -85,40 +89,39 @@ def a_compaction_yields_a_busy_processor(folder):
     expect(pauses("ordinary"), True)
     expect(pauses("awaited", physical=True), False)
     quota = "--quota-backend-bytes=2000000"
-    expect(pauses("half", quota, then=lambda m, raw: put_megabytes(raw, 1)), False)
+    expect(pauses("half", quota, then=lambda m: put_megabytes(m, "a")), False)
 
 
 def a_compaction_hurries_on_a_small_disk(folder):
-    def crowd(m, raw):
-        put_megabytes(raw, 15)
+    def crowd(m):
+        put_megabytes(m, "abcdefghijlmnop")
         m.ctl("snapshot", "save", f"{folder}/backup.db")  # waits for the store's commit
-        fill_under(m, path, 10 * MB)
+        fill_under(m, os.path.dirname(m.data), 10 * MB)
         until(lambda: 0 < samples(m)["etcd_server_disk_room_bytes"] < 15 * MB, "little room")
-    with volume(folder, "tmpfs", 250) as path:
-        expect(pauses_beside_a_busy_process(folder, then=crowd, disk=path), False)
+    expect(pauses_beside_a_busy_process(folder, then=crowd, megabytes=250), False)
 
 
 def a_compaction_hurries_if_memory_is_short(folder):
-    def grow_index(m, raw):
+    def grow_index(m):
         def sheds():
             for _ in range(10):
                 raw.put(os.urandom(15000).hex(), "v")
             return samples(m)["etcd_server_memory_shedding"] > 0
-        until(sheds, "a shortage of memory", 60, 0)
+        with Raw(m.endpoint) as raw:
+            until(sheds, "a shortage of memory", 60, 0)
     expect(pauses_beside_a_busy_process(folder, "--memory-limit=64MiB", then=grow_index), False)
 
 
 def a_compaction_hurries_if_free_pages_fill_the_quota(folder):
-    m = member_on(folder, folder).start()
-    with Raw(m.endpoint) as raw:
-        for _ in range(8):
-            put_megabytes(raw, 1)
-        expect(raw.compact(9, True).code, 0)
-    quota = status(m)["dbSize"] * 100 // 85
-    m.stop()
-    os.mkdir(f"{folder}/again")
-    flag = f"--quota-backend-bytes={quota}"
-    expect(pauses_beside_a_busy_process(f"{folder}/again", flag, disk=folder), False)
+    def bloat(m):
+        put_megabytes(m, "a" * 8)
+        m.ctl("compaction", "--physical", str(status(m)["header"]["revision"]))
+        m.flags += (f"--quota-backend-bytes={status(m)['dbSize'] * 100 // 85}",)
+        m.stop()
+        with Raw(m.start().endpoint) as raw:
+            for i in range(80):
+                raw.put("k", str(i))
+    expect(pauses_beside_a_busy_process(folder, then=bloat), False)
 
 
 def a_batch_counts_the_revisions_that_stay(folder):
