@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
 #include "node/node_lease.h"
+#include "pb/pack.h"
 #include "rpc/admit/checks.h"
 
 enum {
@@ -18,7 +19,6 @@ enum {
     SORT_HERE_MAX = 4096, /* a longer list is sorted on a worker */
     LEASE_FIELD_ID = 2,   /* of the answers */
     LEASE_FIELD_TTL = 3,
-    LEASE_FIELD_GRANTED = 4,
     LEASE_FIELD_LEASES = 2
 };
 
@@ -353,13 +353,12 @@ static int put_left(struct rpc_call *c, struct buf *out)
     /* -1 means that the lease is gone. An overdue one still has its keys, and the next leader would
      * extend it. */
     const int64_t left_s = q->left_s < 0 && q->granted_s != 0 ? 0 : q->left_s;
+    const Etcdserverpb__LeaseTimeToLiveResponse m = {
+        PB_BASE(etcdserverpb__lease_time_to_live_response), .id = q->id, .ttl = left_s,
+        .grantedttl = q->granted_s};
     buf_reset(out);
     int rc = rpc__header_put(&h, out);
-    if (rc == 0 && q->id != 0) rc = pb_put_uint(out, LEASE_FIELD_ID, (uint64_t)q->id);
-    if (rc == 0 && left_s != 0) rc = pb_put_uint(out, LEASE_FIELD_TTL, (uint64_t)left_s);
-    if (rc == 0 && q->granted_s != 0) {
-        rc = pb_put_uint(out, LEASE_FIELD_GRANTED, (uint64_t)q->granted_s);
-    }
+    if (rc == 0) rc = pb_pack(&m.base, out);
     return rc < 0 ? rc : buf_put_bytes(out, buf_bytes(&q->list));
 }
 

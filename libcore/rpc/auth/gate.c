@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "pb/shared_watch.h"
+#include "pb/unpack.h"
 #include "rpc/rpc_http.h"
 
 enum { DENIALS_PER_SECOND = 10, CHANGES_PER_SECOND = 100, LEASES_PER_SLICE = 256 };
@@ -177,13 +178,9 @@ static bool awaits_jwt(const struct rpc_call *c)
 
 static bool changes_alarms(struct bytes request)
 {
-    enum { ALARM_ACTION = 1 };
-    struct pb_reader r = pb_reader_of(request);
-    struct pb_field f;
-    while (pb_next(&r, &f) == 1) {
-        if (f.number == ALARM_ACTION && f.wire == PB_WIRE_VARINT && f.value != 0) return true;
-    }
-    return false;
+    Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    return pb_unpack_flat(request, &m.base) < 0 ||
+           m.action != ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET;
 }
 
 /* Grants are frequent and can be undone, so they do not wait in a cluster without the user root,
