@@ -146,27 +146,38 @@ static int compare_with_peers(struct server *s, struct errmsg *em)
     return E_AGAIN;
 }
 
-/* Pages that are freed during the copy cannot be used again, so the old file grows where it
- * otherwise would not. It may take half of what is left before further writes are refused. */
-static uint64_t ceiling_bytes(const struct server *s)
+/* During the copy, compaction pauses and freed pages cannot be used again, so the old store grows
+ * where it otherwise would not. It may take half of what is left before writes are refused. That is
+ * measured from the bytes in use, since the file keeps what an earlier try has added. */
+static void set_ceilings(struct server *s)
 {
+    struct store_conversion *c = &s->store.conversion;
     const struct backend_quota q = server__store_quota(s);
-    const uint64_t now = atomic_load(&s->store.db_bytes);
-    if (q.in_use || now >= q.bytes) return UINT64_MAX;
-    const uint64_t limit = now < q.bytes - q.reserve_bytes ? q.bytes - q.reserve_bytes : q.bytes;
-    return now + (limit - now) / 2;
+    const uint64_t file = atomic_load(&s->store.db_bytes);
+    const uint64_t used = atomic_load(&s->store.db_in_use_bytes);
+    const uint64_t counted = q.in_use ? used : file;
+    const uint64_t open = q.bytes - q.reserve_bytes;
+    const uint64_t limit = counted < open ? open : q.bytes;
+    uint64_t ceiling = counted < limit && used < limit ? used + (limit - used) / 2 : UINT64_MAX;
+    const uint64_t last = atomic_load(&c->in_use_ceiling_bytes);
+    if (c->crowded && last < ceiling) ceiling = last; /* a compaction may be half done */
+    const uint64_t file_ceiling = file > ceiling ? file : ceiling;
+    atomic_store(&c->in_use_ceiling_bytes, ceiling);
+    atomic_store(&c->file_ceiling_bytes, q.in_use ? UINT64_MAX : file_ceiling);
 }
 
 bool server__conversion_crowds_quota(const struct server *s)
 {
-    return atomic_load(&s->store.db_bytes) > atomic_load(&s->store.conversion.ceiling_bytes);
+    const struct store_conversion *c = &s->store.conversion;
+    return atomic_load(&s->store.db_bytes) > atomic_load(&c->file_ceiling_bytes) ||
+           atomic_load(&s->store.db_in_use_bytes) > atomic_load(&c->in_use_ceiling_bytes);
 }
 
 static int copy_store(struct server *s, struct errmsg *em)
 {
     struct store_conversion *c = &s->store.conversion;
     LOG(s->log, LOG_INFO, "converting the store's format", LOGF_UINT("format", BACKEND_FORMAT_MAX));
-    atomic_store(&c->ceiling_bytes, ceiling_bytes(s));
+    set_ceilings(s);
     atomic_store(&c->allowed, true);
     const int rc = server__await(s, RPC_ASK_DEFRAGMENT, NULL, 0);
     atomic_store(&c->allowed, false);
@@ -174,10 +185,31 @@ static int copy_store(struct server *s, struct errmsg *em)
     if (c->crowded) {
         errmsg_set(em, "the writes during the copy might fill the quota; raise "
                        "--quota-backend-bytes, or compact and defragment the store");
+    } else if (rc == E_TOOBIG) {
+        errmsg_set(em, "the copy would not fit the quota; raise --quota-backend-bytes");
+    } else if (rc == E_CANCELED) {
+        errmsg_set(em, "the conversion has given way to a request or a snapshot");
     } else if (rc < 0) {
         errmsg_set(em, "the defragmentation failed: %s", err_text(rc));
     }
     return rc;
+}
+
+/* Returns true if no pause ends the wait for the next try, but only a change of the store. */
+static bool awaits_change(struct server *s)
+{
+    return server__store_is_damaged(s) || server__store_outgrows_quota(s, true) ||
+           (s->store.conversion.crowded && server__conversion_crowds_quota(s));
+}
+
+static void say_kept(struct server *s, const struct errmsg *em)
+{
+    if (awaits_change(s)) {
+        LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em->text));
+        return;
+    }
+    LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em->text),
+        LOGF_DURATION("retry-interval", (int64_t)s->store.conversion.pause_ns));
 }
 
 static void convert(void *arg)
@@ -191,8 +223,7 @@ static void convert(void *arg)
         LOG(s->log, LOG_INFO, "converted the store's format",
             LOGF_UINT("format", BACKEND_FORMAT_MAX));
     } else if (atomic_load(&s->phase) == SERVER_SERVING) {
-        LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em.text),
-            LOGF_DURATION("retry-interval", (int64_t)c->pause_ns));
+        say_kept(s, &em);
     }
     c->due_ns = s->clock.mono_ns(s->clock.arg) + c->pause_ns;
     atomic_store(&c->running, false);
@@ -220,9 +251,7 @@ void server__store_format_tick(struct server *s)
     ASSERT(server__has_role(ROLE_CONTROL));
     struct store_conversion *c = &s->store.conversion;
     if (atomic_load(&s->phase) != SERVER_SERVING || atomic_load(&c->running)) return;
-    if (atomic_load(&s->store.format) == BACKEND_FORMAT_MAX) return;
-    if (server__store_is_damaged(s) || server__store_outgrows_quota(s, true)) return;
-    if (c->crowded && server__conversion_crowds_quota(s)) return;
+    if (atomic_load(&s->store.format) == BACKEND_FORMAT_MAX || awaits_change(s)) return;
     uint64_t now_ns = s->clock.mono_ns(s->clock.arg);
     if (now_ns < c->due_ns) return;
     c->due_ns = now_ns + SPACE_NS;

@@ -8,7 +8,7 @@ import subprocess
 import lag
 from bad_disk import fault, with_shim
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release, upstream
-from disks import copy_tree, copy_without_ballast
+from disks import copy_tree, copy_without_ballast, logged
 from handover import go_on
 from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, until
 from reformat import set_format
@@ -31,7 +31,8 @@ from workload import CONTENDED, Workload
 
 KEEPS = "the store keeps its format for now"
 MB = 1 << 20
-SIZE = "etcd_mvcc_db_total_size_in_bytes"
+IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
+SMALL_QUOTA = (f"--quota-backend-bytes={4 * MB}", "--auto-defrag=false", "--backend-batch-limit=1")
 TICKS = "etcd_server_tick_late_seconds_count"
 
 
@@ -87,24 +88,51 @@ def a_clients_defragmentation_goes_first(folder):
               "the request")
         await_ticks(m, 3)
     expect(client.wait(DEADLINE_S), 0)
-    expect_in("has given way", m.log())
     wait_for_format(m, 3)
+    expect_in("has given way", logged(m, KEEPS)[0]["error"])
     expect(get_all(m), pairs)
+
+
+def crowd_out(member):
+    """Starts the member, and writes over half of SMALL_QUOTA during its conversion."""
+    with converting(member):
+        for n in range(1, 11):
+            put_all(member, {"/hot": noise(MB // 4, n)})
+            until(lambda n=n: metric(member, IN_USE) > n * MB // 4, "a commit")
+    until(lambda: "might fill the quota" in member.log(), "a conversion that is given up")
+
+
+def drop_history(member):
+    revision = member.ctl("put", "/hot", "1", "-w", "fields").split('"Revision" : ')[1].split()[0]
+    member.ctl("compaction", "--physical", revision)
 
 
 def it_ends_before_its_file_fills_the_quota(folder):
     """It begins again once the file has shrunk."""
-    m, _, _ = old_member(folder, 2, f"--quota-backend-bytes={4 * MB}", "--auto-defrag=false")
-    with converting(m):
-        for n in range(5):
-            put_all(m, {"/hot": noise(MB // 2, n)})
-        until(lambda: metric(m, SIZE) > 2.5 * MB, "a commit")
-    until(lambda: "might fill the quota" in m.log(), "a conversion that is given up")
+    m, _, _ = old_member(folder, 2, *SMALL_QUOTA)
+    crowd_out(m)
     await_ticks(m, 20)  # in which it would have been tried again
     expect((metric(m, FORMAT), m.log().count(KEEPS)), (2, 1))
-    revision = m.ctl("put", "/hot", "1", "-w", "fields").split('"Revision" : ')[1].split()[0]
-    m.ctl("compaction", "--physical", revision)
+    expect("retry-interval" in logged(m, KEEPS)[0], False, "a promise to try again")
+    drop_history(m)
     m.ctl("defrag")
+    wait_for_format(m, 3)
+
+
+def a_restart_gives_it_no_more_of_the_quota(folder):
+    """The second time, the same writes fit into the pages that the first have left."""
+    m, _, _ = old_member(folder, 2, *SMALL_QUOTA)
+    for _ in range(2):
+        crowd_out(m)
+        drop_history(m)
+        m.stop()
+
+
+def it_ends_before_its_rows_fill_a_quota_of_bytes_in_use(folder):
+    """It begins again after a compaction."""
+    m, _, _ = old_member(folder, 2, *SMALL_QUOTA, "--quota-backend-in-use")
+    crowd_out(m)
+    drop_history(m)
     wait_for_format(m, 3)
 
 
@@ -264,6 +292,8 @@ def register(tap):
     for case in (
         a_clients_defragmentation_goes_first,
         it_ends_before_its_file_fills_the_quota,
+        a_restart_gives_it_no_more_of_the_quota,
+        it_ends_before_its_rows_fill_a_quota_of_bytes_in_use,
         unconverted_members_send_a_snapshot_and_a_repair,
         old_damage_gets_no_checksum,
         old_damage_steps_aside_unconverted,

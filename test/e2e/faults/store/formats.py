@@ -214,7 +214,7 @@ def a_conversion_beyond_the_quota_changes_nothing(folder):
     expect_in("more than its quota", done.stderr)
     expect((done.returncode, tree(m.data)), (1, before))
     m.start()
-    until(lambda: "more than its quota" in m.log(), "a conversion that is given up")
+    until(lambda: "would not fit the quota" in m.log(), "a conversion that is given up")
     m.ctl("put", "still", "writable")
     expect((metric(m, FORMAT), get_all(m) == PODS), (2, True))
 
