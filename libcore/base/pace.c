@@ -115,7 +115,7 @@ uint64_t pace_pause_ns(enum pace_job job, uint64_t worked_ns)
 uint64_t pace_compaction_pause_ns(const struct pace_budget *b, uint64_t now_ns,
                                   struct pace_portion portion)
 {
-    enum { PAUSE_PER_WAIT = 8, PAUSE_NS_MAX = 200 * 1000 * 1000 };
+    enum { PAUSE_PER_WAIT = 4, PAUSE_NS_MAX = 200 * 1000 * 1000 };
     if (portion.is_urgent || now_ns >= atomic_load(&b->serves_until_ns)) return 0;
     const uint64_t pause_ns = PAUSE_PER_WAIT * portion.queued_ns;
     return pause_ns < PAUSE_NS_MAX ? pause_ns : PAUSE_NS_MAX;

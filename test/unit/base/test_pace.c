@@ -166,7 +166,7 @@ static uint64_t pause_at(uint64_t now_ns, uint64_t queued_ns, bool is_urgent)
 static void a_compaction_pauses_by_its_wait_for_a_processor(void **state)
 {
     assert_int_equal(pause_at(SECOND, 0, false), 0);
-    assert_int_equal(pause_at(SECOND, 5 * MS, false), 40 * MS);
+    assert_int_equal(pause_at(SECOND, 5 * MS, false), 20 * MS);
     assert_int_equal(pause_at(SECOND, 60 * SECOND, false), 200 * MS);
 }
 
