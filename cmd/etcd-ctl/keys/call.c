@@ -1,12 +1,12 @@
 /* Requests and messages that several commands on keys use; see call.h. */
 #include "call.h"
 
-#include "pb/pack.h"
-
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+
+#include "pb/pack.h"
 
 enum { SHOWN_BYTES_MAX = 160 /* of a key in an error, which must have space left for the cause */ };
 
