@@ -105,6 +105,9 @@ $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
 # A unit test takes longer to compile than to run. These flags save a quarter of that time. They cost
 # UBSan's object-size check, but only in the test's own code: the library keeps its flags.
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 --param=asan-instrumentation-with-call-threshold=0
+# The same checks as calls compile faster, and these modules have no long loops in the gate.
+$(foreach d,cmd $(addprefix libcore/,cli config print proxy server v2),build/gcc-address-undefined/$(d)/%.o): \
+    CFLAGS_ALL += --param=asan-instrumentation-with-call-threshold=0
 
 unit_bins = $(filter %$(T:%=/%),$(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS)))
 .PHONY: unit units

@@ -91,7 +91,7 @@ class Tap:
     def __init__(self, parallel=True, isolate=lambda: None):
         self.cases, self.sampled, self.parallel = [], collections.Counter(), parallel
         self.isolate, self.added_by = isolate, collections.defaultdict(set)
-        self.programs = []
+        self.programs, self.program_names = [], set()
 
     def case(self, name, run, *arguments):
         self.cases.append((name, run, arguments))
@@ -122,7 +122,8 @@ class Tap:
                 print(f"Bail out! {name} has ended with {code}", flush=True)
             return code == 0
 
-        if kinds.is_wanted(kind):
+        self.program_names.add(name)
+        if kinds.is_wanted(kind) and name not in kinds.slow_cases():
             only = os.environ.get("CASE")
             self.programs.append(queued.Case(f"{name}: {only}" if only else name, run, kind))
 
@@ -144,8 +145,8 @@ class Tap:
         if LONG and os.environ.get("SANITIZED") == "0":
             expect(sanitizers.stale_patterns([case[0] for case in self.cases]), [],
                    "patterns of test/unsanitized that match no case")
-        expect(sorted(kinds.slow_cases() - {case[0] for case in self.cases}), [],
-               "names in test/slow that no case has")
+        expect(sorted(kinds.slow_cases() - {case[0] for case in self.cases} - self.program_names),
+               [], "names in test/slow that no case has")
         chosen = [case for case in self.chosen(only) if case[0] not in kinds.slow_cases()]
         if queued.is_asked():
             queued.serve([*(self.for_queue(*case) for case in chosen), *self.programs],

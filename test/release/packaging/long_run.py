@@ -455,6 +455,10 @@ def the_gate_leaves_out_the_slow_cases(folder):
     write(f"{folder}/test/upstream/a/step.py", STEP.replace('os.environ["SE" + "ED"]', "1"))
     expect(run_with("test/upstream/a/run", "    q", "test/upstream/b/run", "    p")[0], "pr")
     expect_in("['gone']", run_with("test/upstream/a/run", "    gone", code=1)[1])
+    failing = PROGRAM.replace("harness.main", "tap.program('file.bats', 'false')\nharness.main")
+    write(f"{folder}/test/upstream/a/run", failing)
+    run_with(code=1)
+    expect(run_with("test/upstream/a/run", "    file.bats")[0], "pqr")
 
 
 def a_search_has_the_cases_that_depend_on_the_seed(folder):
