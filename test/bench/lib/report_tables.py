@@ -117,17 +117,6 @@ def faults(f):
         yield label, clients, *(pair(f, row, figure) for figure in ("failed", "gap_ms", "leases"))
 
 
-def files(f):
-    yield "job", "small keys, s", "ratio", "pods, s", "ratio"
-    for job in ("snapshot status", "defrag"):
-        yield (f"`{job}`", *with_ratio(f, f"keys: {job}", "seconds"),
-               *with_ratio(f, f"pods: {job}", "seconds"))
-    for label, row in (("Conversion at the first start", "conversion at start"),
-                       ("`cp` and `fsync` of the snapshot", "cp and fsync of our snapshot")):
-        keys, pods = (f.middle(f"{store}: {row}", "seconds", "ours") for store in ("keys", "pods"))
-        yield label, rounded(keys), "", rounded(pods), ""
-
-
 def moves(f: Figures) -> Iterator[tuple[str, ...]]:
     yield "", "pods", "ratio", "encrypted pods", "ratio", "small keys", "ratio"
     for label, job, figure in (("A new member serves, s", "new member", "seconds"),
@@ -204,5 +193,4 @@ TABLES = {
     "bystanders": ({"bystanders": {}}, bystanders),
     "faults": ({"faults": {"BENCH_ROWS": f"^({'|'.join(FAULTS)})$"}}, faults),
     "moves": ({"moves": {}}, moves),
-    "files": ({"files": {"BENCH_ROUNDS": "3"}}, files),
 }
