@@ -47,10 +47,9 @@ static void await_command(struct supervisor *v, bool kills)
 static int run_locked(struct session *s, struct contender *c, const struct cli_call *call,
                       bool kills, struct errmsg *em)
 {
-    struct supervisor v = {.session = s};
+    struct supervisor v = {.session = s, .is_bound = kills};
     int status = start_command(&v, s, c, call, em);
     if (status != CLI_OK) return contend_release(s, c, status, em);
-    if (kills) supervise_bind(&v);
     contend_guard(s, c);
     await_command(&v, kills);
     const int end = v.descendants.status;
@@ -112,8 +111,8 @@ const struct cli_command ctl_lock_command = {
         "SIGINT or SIGTERM.\n\n"
         "With a command, run it while holding the lock, pass signals on to it, and exit with its "
         "exit code. Its environment has ETCD_LOCK_KEY, and ETCD_LOCK_REV, a fencing token that is "
-        "higher for each later holder. If the lease is lost, the command and the processes that "
-        "it has started get SIGTERM, and SIGKILL 5 seconds later.\n\n"
+        "higher for each later holder. If the lease is lost or etcd-ctl is killed, the command "
+        "and the processes that it has started get SIGTERM, and SIGKILL 5 seconds later.\n\n"
         "Examples:\n"
         "  etcd-ctl lock backup -- ./backup.sh --full\n"
         "  etcd-ctl lock --wait-timeout 30s deploy -- make deploy",

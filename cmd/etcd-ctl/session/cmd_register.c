@@ -118,7 +118,7 @@ static int run_registered(struct session *s, struct registration *r,
                           const struct cli_words *command, struct errmsg *em)
 {
     const sigset_t usual = s->signals;
-    struct supervisor v;
+    struct supervisor v = {.session = s};
     /* Supervisors send these too. Apache's httpd, for one, is stopped with SIGWINCH. */
     session_take_signals(s, SIGNALS(SIGWINCH, SIGALRM, SIGPWR));
     int status = supervise_start(&v, s, command, (char *const[]){NULL}, true, em);

@@ -27,19 +27,19 @@ static pid_t parent_of(pid_t pid)
     return rest == NULL || strlen(rest) <= skipped ? 0 : (pid_t)strtol(rest + skipped, NULL, 10);
 }
 
-static bool is_earlier(const struct descendants *d, pid_t pid)
+static bool has(const struct pids *pids, pid_t pid)
 {
-    for (size_t i = 0; i < d->earlier_count; i++) {
-        if (d->earlier[i] == pid) return true;
+    for (size_t i = 0; i < pids->count; i++) {
+        if (pids->items[i] == pid) return true;
     }
     return false;
 }
 
-static bool is_descendant(const struct descendants *d, pid_t pid, pid_t self)
+static bool is_below(const struct pids *roots, const struct pids *known, pid_t pid)
 {
-    for (int depth = 0; depth < DEPTH_MAX && pid > 1 && !is_earlier(d, pid); depth++) {
+    for (int depth = 0; depth < DEPTH_MAX && pid > 1 && !has(known, pid); depth++) {
         pid = parent_of(pid);
-        if (pid == self) return true;
+        if (has(roots, pid)) return true;
     }
     return false;
 }
@@ -51,19 +51,24 @@ static bool proc_is_ours(pid_t self)
     return readlink("/proc/self", text, sizeof text - 1) > 0 && strtol(text, NULL, 10) == self;
 }
 
-static size_t find(const struct descendants *d, pid_t out[DESCENDANTS_PIDS_MAX])
+/* Appends the descendants of `roots` to `out`, without those in or below `known`. */
+static void find(const struct pids *roots, const struct pids *known, struct pids *out)
 {
-    const pid_t self = getpid();
-    DIR *proc = proc_is_ours(self) ? opendir("/proc") : NULL;
-    if (proc == NULL) return 0;
-    size_t count = 0;
-    for (struct dirent *e = readdir(proc); e != NULL && count < DESCENDANTS_PIDS_MAX;
+    DIR *proc = proc_is_ours(getpid()) ? opendir("/proc") : NULL;
+    if (proc == NULL) return;
+    for (struct dirent *e = readdir(proc); e != NULL && out->count < DESCENDANTS_PIDS_MAX;
          e = readdir(proc)) {
         pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
-        if (is_descendant(d, pid, self)) out[count++] = pid;
+        if (is_below(roots, known, pid)) out->items[out->count++] = pid;
     }
     (void)closedir(proc);
-    return count;
+}
+
+static struct pids find_ours(const struct descendants *d)
+{
+    struct pids found = {.count = 0};
+    find(&(struct pids){{getpid()}, 1}, &d->earlier, &found);
+    return found;
 }
 
 void descendants_init(struct descendants *d)
@@ -71,8 +76,16 @@ void descendants_init(struct descendants *d)
     siginfo_t info;
     *d = (struct descendants){0};
     bool has_children = waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) == 0;
-    if (has_children) d->earlier_count = find(d, d->earlier);
+    if (has_children) d->earlier = find_ours(d);
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1); /* if it fails, orphans are not found */
+}
+
+void descendants_spare(struct descendants *d, pid_t pid)
+{
+    struct pids *earlier = &d->earlier;
+    if (pid == 0) return;
+    if (earlier->count < DESCENDANTS_PIDS_MAX) earlier->count++;
+    earlier->items[earlier->count - 1] = pid;
 }
 
 bool descendants_reap(struct descendants *d)
@@ -90,11 +103,20 @@ bool descendants_reap(struct descendants *d)
 bool descendants_signal(const struct descendants *d, int number)
 {
     /* The search comes first, so that what a signal handler starts to clean up is not hit. */
-    pid_t pids[DESCENDANTS_PIDS_MAX];
-    size_t count = find(d, pids);
+    const struct pids pids = find_ours(d);
     bool any = d->command != 0 && kill(d->command, number) == 0;
-    for (size_t i = 0; i < count; i++) {
-        if (pids[i] != d->command && kill(pids[i], number) == 0) any = true;
+    for (size_t i = 0; i < pids.count; i++) {
+        if (pids.items[i] != d->command && kill(pids.items[i], number) == 0) any = true;
     }
     return any;
+}
+
+void descendants_signal_others(struct pids *pids, int number)
+{
+    struct pids all = *pids;
+    find(pids, pids, &all);
+    pids->count = 0;
+    for (size_t i = 0; i < all.count; i++) {
+        if (kill(all.items[i], number) == 0) pids->items[pids->count++] = all.items[i];
+    }
 }

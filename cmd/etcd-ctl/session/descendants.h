@@ -8,21 +8,34 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/types.h>
 
 enum { DESCENDANTS_PIDS_MAX = 4096 /* per search; the next search finds the others */ };
+
+/* When processes are ended: from SIGTERM to SIGKILL, and between searches for those that are left,
+ * since only children announce their end. */
+#define DESCENDANTS_KILL_DELAY_NS (5 * UINT64_C(1000000000))
+#define DESCENDANTS_SEARCH_NS     (UINT64_C(100) * 1000000)
+
+struct pids {
+    pid_t items[DESCENDANTS_PIDS_MAX];
+    size_t count;
+};
 
 struct descendants {
     pid_t command; /* set by the caller; 0 once the command has ended */
     int status;    /* from waitpid(), once the command has ended */
     /* Our descendants from before the command, as after `tee & exec etcd-ctl`. They get no
      * signal. */
-    pid_t earlier[DESCENDANTS_PIDS_MAX];
-    size_t earlier_count;
+    struct pids earlier;
 };
 
 /* Call this before the command starts. */
 void descendants_init(struct descendants *d);
+
+/* Adds a child that we have started since then to the earlier ones. Ignores 0. */
+void descendants_spare(struct descendants *d, pid_t pid);
 
 /* Collects the children that have ended. Returns whether the command still runs. */
 bool descendants_reap(struct descendants *d);
@@ -30,5 +43,9 @@ bool descendants_reap(struct descendants *d);
 /* Sends a signal (0: none) to the command and its descendants; without /proc, to the command only.
  * Returns whether there was a process that we may signal. */
 bool descendants_signal(const struct descendants *d, int number);
+
+/* The same for a process that is not their ancestor: adds their descendants to `pids`, sends a
+ * signal to all, and keeps those that it could signal. */
+void descendants_signal_others(struct pids *pids, int number);
 
 #endif

@@ -5,10 +5,14 @@
 
 #include "descendants.h"
 #include "session.h"
+#include "warden.h"
 
+/* It begins as zeros, apart from `is_bound`. */
 struct supervisor {
     struct session *session;
     struct descendants descendants;
+    struct warden warden;
+    bool is_bound; /* until supervise_finish(), the command and its descendants end with us */
     bool signaled; /* a signal has arrived */
 };
 
@@ -16,10 +20,6 @@ struct supervisor {
  * `session`. Returns an exit code. */
 int supervise_start(struct supervisor *v, struct session *session, const struct cli_words *command,
                     char *const *variables, bool shares_input, struct errmsg *em);
-
-/* Has the kernel send SIGTERM to the command when this process ends, even by SIGKILL. Does nothing
- * where that is impossible. Keeps two descriptors for good. */
-void supervise_bind(const struct supervisor *v);
 
 /* As session_wait(), and passes a signal on to the command. */
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns);

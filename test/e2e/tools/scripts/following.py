@@ -2,6 +2,7 @@
 import contextlib
 import filecmp
 import os
+import signal
 import subprocess
 from pathlib import Path
 
@@ -59,23 +60,45 @@ def a_future_revision_is_no_restore(folder):
     expect_in("key\nc\n", second.output())
 
 
-def signalling_descriptors(pid):
-    count = 0
-    for info in Path(f"/proc/{pid}/fdinfo").iterdir():
-        with contextlib.suppress(FileNotFoundError):  # it was closed meanwhile
-            count += bool(int(info.read_text().split()[3], 8) & os.O_ASYNC)
-    return count
+def children(pid):
+    return [*map(int, subprocess.check_output(["pgrep", "-P", str(pid)]).split())]
 
 
-def a_killed_lock_ends_its_command(folder):
-    m = Member(folder).start()
-    script = "trap 'echo ended; kill $!; exit' TERM; sleep 600 & echo started; wait"
-    holder = Background(folder, ["etcd-ctl", f"--endpoints={m.endpoint}", *PATIENCE, "lock", "l",
-                                 "--", "sh", "-c", script])
+def runs(pid):
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    return False
+
+
+def holding(member, script):
+    """Returns a lock whose command has printed `started`, and which only waits by now."""
+    holder = Background(member.folder, ["etcd-ctl", f"--endpoints={member.endpoint}", *PATIENCE,
+                                        "lock", "l", "--", "sh", "-c", script])
     holder.wait_for("started")
-    until(lambda: signalling_descriptors(holder.child.pid) == 2, "the lock has bound its command")
+    holder.child.send_signal(signal.SIGUSR1)
+    holder.wait_for("passed on")
+    return holder
+
+
+def a_killed_lock_ends_its_command_and_all_that_it_has_started(folder):
+    script = ("trap 'echo passed on' USR1; trap 'echo ended; exit' TERM;"
+              "sh -c 'trap \"\" TERM; echo $$ >deaf; echo started; exec sleep 600' & wait; wait")
+    holder = holding(Member(folder).start(), script)
+    started_by_it = [*children(holder.child.pid), int(Path(folder, "deaf").read_text())]
     holder.child.kill()
     until(lambda: "ended" in holder.output(), "the end of the command")
+    until(lambda: not any(map(runs, started_by_it)), "the end of all processes")
+
+
+def a_lock_that_ends_normally_leaves_only_what_its_command_left(folder):
+    script = ("trap 'echo passed on' USR1; trap exit USR2; sleep 600 & echo $! >left; echo started;"
+              "wait; wait")
+    holder = holding(Member(folder).start(), script)
+    own, left = children(holder.child.pid), int(Path(folder, "left").read_text())
+    holder.child.send_signal(signal.SIGUSR2)
+    holder.child.wait(DEADLINE_S)
+    expect([pid for pid in (*own, left) if runs(pid)], [left])
+    os.kill(left, signal.SIGKILL)
 
 
 def a_plain_watch_continues_in_another_cluster(folder):
@@ -152,7 +175,8 @@ def add(tap):
     for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
-                 a_killed_lock_ends_its_command):
+                 a_killed_lock_ends_its_command_and_all_that_it_has_started,
+                 a_lock_that_ends_normally_leaves_only_what_its_command_left):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     tap.long_case("following: a large export streams", a_large_export_streams)
     command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]

@@ -1,0 +1,73 @@
+/* The warden reads process IDs from a socket until it is closed, and ends the last one, unless
+ * that is 0. */
+#include "warden.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "descendants.h"
+#include "os/signal.h"
+
+static void end_all(pid_t command)
+{
+    const uint64_t kill_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
+    struct pids left = {{command}, 1};
+    descendants_signal_others(&left, SIGTERM);
+    while (left.count > 0 && ctl_now_ns() < kill_ns) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = DESCENDANTS_SEARCH_NS}, NULL);
+        descendants_signal_others(&left, 0);
+    }
+    descendants_signal_others(&left, SIGKILL);
+}
+
+/* It must outlast the terminal's signals and `killall etcd-ctl`, and hold no pipe open. */
+static _Noreturn void watch(int fd)
+{
+    sigset_t all;
+    pid_t command = 0;
+    (void)sigfillset(&all);
+    (void)signals_mask(SIG_BLOCK, all);
+    (void)prctl(PR_SET_NAME, "lock-warden");
+    (void)dup2(fd, STDIN_FILENO);
+    closefrom(STDIN_FILENO + 1);
+    while (read(STDIN_FILENO, &command, sizeof command) > 0)
+        continue;
+    if (command > 0) end_all(command);
+    _exit(0);
+}
+
+int warden_start(struct warden *w, struct errmsg *em)
+{
+    int ends[2] = {-1, -1};
+    const pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
+    const int error = errno;
+    if (pid == 0) watch(ends[0]);
+    (void)close(ends[0]);
+    if (pid > 0) {
+        *w = (struct warden){.pid = pid, .fd = ends[1]};
+        return CLI_OK;
+    }
+    (void)close(ends[1]);
+    return cli_fail(em, CLI_ERROR, "cannot start the process that watches the command: %s",
+                    err_text(err_from_errno(error)));
+}
+
+void warden_entrust(const struct warden *w, pid_t command)
+{
+    /* This fails only if somebody has killed the warden. */
+    if (w->pid != 0) (void)send(w->fd, &command, sizeof command, MSG_NOSIGNAL);
+}
+
+void warden_dismiss(struct warden *w)
+{
+    if (w->pid == 0) return;
+    warden_entrust(w, 0);
+    (void)close(w->fd);
+    (void)waitpid(w->pid, NULL, WUNTRACED);
+    *w = (struct warden){0};
+}
