@@ -207,8 +207,9 @@ LINT_JOBS = lint="$(LINT_C) --objects $(B)" lint=test/lint/test_lint.py lint=tes
     lint=test/lint/sentences.py lint="$(LINT_ENV) test/lint/test_new.py" \
     lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt" \
     lint="$(LINT_ENV) test/lint/new.py columns ruff mypy gofmt moved"
-# The slow linters. The gate runs two of them, on the files that have changed since the last release.
-RECENT_LINT_JOB = lint="$(LINT_ENV) test/lint/new.py --since $(RELEASE_COMMIT) clang-tidy shellcheck"
+# The slow linters. The gate runs them on the files that have changed since the last release.
+RECENT_LINT = $(LINT_ENV) test/lint/new.py --since $(RELEASE_COMMIT)
+RECENT_LINT_JOBS = lint="$(RECENT_LINT) clang-tidy shellcheck go-vet" lint="$(RECENT_LINT) --added go-vet"
 LONG_PARTS += tidy tidy-added
 tidy_NEEDS = $(RUFF)
 tidy_JOBS = tidy="$(LINT_ENV) test/lint/new.py clang-tidy shellcheck go-vet"
@@ -321,7 +322,7 @@ check-now:
 	    --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
-	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(RECENT_LINT_JOB) $(LINT_JOBS) \
+	    $(foreach s,$(CHECK_SUITES),$(call job,$(s))) $(RECENT_LINT_JOBS) $(LINT_JOBS) \
 	    $(if $(HAS_GOLDEN),$(GOLDEN_JOBS)) \
 	    $(addprefix unit=,$(filter-out $(GOLDEN_UNITS),$(ASAN_UNITS)) $(PLAIN_UNITS))
 

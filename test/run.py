@@ -433,8 +433,10 @@ class LongRun:
             return job.cases(seed, listing, self.ledger)
 
     def recorded_pass(self, case):
-        return (self.ledger.passed(case.name, case.key)
-                or self.ledger.passed_earlier(case.name, case.setup, self.earlier))
+        earlier = self.ledger.passed_earlier(case.name, case.setup, self.earlier)
+        if earlier and case.code.own.isdisjoint(inputs.changed_since(earlier["commit"])):
+            return earlier
+        return self.ledger.passed(case.name, case.key)
 
     def tasks_of(self, job, seed, is_search):
         """Takes the cases that are due with `seed`, and those that have failed with any seed."""
@@ -664,7 +666,8 @@ def parse_options():
     queue.add_argument("--build-began", type=int, default=math.inf, metavar="NS",
                        help="stop at once if a source has changed since that time of day")
     queue.add_argument("--since", metavar="COMMIT", help="a pass at this commit or a later one"
-                       " holds although the sources have changed, unless its part has failed since")
+                       " holds although the sources have changed, unless its own test code has, or"
+                       " its part has failed since")
     queue.add_argument("--status", action="store_true", help="print the table, and run nothing")
     queue.add_argument("--hung-min", type=float, default=HUNG_MIN_S, metavar="SECONDS",
                        help="a case may take this long, however short its recorded passes")

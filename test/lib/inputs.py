@@ -17,7 +17,8 @@ from pathlib import Path
 
 LIB = "test/lib/"
 SUITE = re.compile(r"test/(?:(?:e2e/\w+|upstream|release|unit)/\w+|sim|fuzz|bench|lint)/")
-READS_ALL = ("test/release/", "test/lint/")
+LINT = "test/lint/"
+READS_ALL = ("test/release/", LINT)
 HAS_NO_COMMANDS = ("test/unit/", "test/sim/")
 MANUAL = re.compile(r"(?!doc/spec/)(doc/.*|.*\.md)")
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
@@ -122,6 +123,11 @@ def commits_since(first):
 
 
 @functools.cache
+def changed_since(commit):
+    return {*git(f"diff --name-only --no-renames {commit}"), *git("ls-files -o --exclude-standard")}
+
+
+@functools.cache
 def source_hash(path, whole):
     if not whole and (path == "Makefile" or path.endswith(".mk")):
         return hashlib.sha256(STAMP_OR_COMMENT.sub(b"", Path(path).read_bytes())).hexdigest()
@@ -171,6 +177,9 @@ class Code:
         quoted = ("",) if whole else tuple({each for path in used for each in quoted_in(path)})
         self.paths = (used | shared_by_all(not suite.startswith(HAS_NO_COMMANDS))
                       | {path for path in tree() if path.startswith(quoted)})
+        # SINCE= excuses no change of these.
+        self.own = (self.paths if suite == LINT else
+                    {path for path in used if not path.startswith(LIB)})
         self.digest = digest({path: source_hash(path, whole) for path in self.paths},
                              whole and git("rev-parse 'HEAD^{tree}'"))
 

@@ -66,14 +66,14 @@ def python_suite(folder):
     suite(folder, "b", PASSES)
 
 
-def output(folder, *options, code=0, **env):
+def output(folder, *options, code=0, b="test/upstream/b/run", **env):
     """Runs the parts a and b."""
     write(f"{folder}/build/ran", "")
     # Python keeps the bytecode of a module that is rewritten in the same second with the same size.
     shutil.rmtree(f"{folder}/test/upstream/a/__pycache__", ignore_errors=True)
     a_is_python = os.path.exists(f"{folder}/test/upstream/a/step.py")
-    commands = [f"{name}=BIN={folder}/build exec {shell} test/upstream/{name}/run"
-                for name, shell in (("a", "python3" if a_is_python else "bash"), ("b", "bash"))]
+    commands = [f"{name}=BIN={folder}/build exec {command}" for name, command in (
+        ("a", f"{'python3' if a_is_python else 'bash'} test/upstream/a/run"), ("b", f"bash {b}"))]
     return call(f"{ROOT}/test/run.py", "--long", "--record=build/record", *options, *commands,
                 cwd=folder, code=code, env={**UNSET, "SHARED": f"{folder}/build/shared", **env})
 
@@ -225,6 +225,17 @@ def after_a_fix_only_the_failed_part_is_repeated(folder):
     commit(folder, "libcore/another.c")
     expect(table(folder, f"--since={first}", "--status"), [("passed", fix), ("passed", first)])
     expect(names(folder, f"--since={fix}"), "b")
+
+
+def an_earlier_pass_does_not_excuse_changed_test_code_or_the_lint(folder):
+    python_suite(folder)
+    write(f"{folder}/test/lint/b", f"echo b 1 >>build/ran\n{PASSES}\n")
+    first = commit(folder, "libcore/x.c")
+    expect(names(folder, b="test/lint/b"), "bpqr")
+    commit(folder, "libcore/y.c")
+    expect(names(folder, f"--since={first}", b="test/lint/b"), "b")
+    write(f"{folder}/test/upstream/a/two.py", MODULE.format(names="r") + "# changed")
+    expect(names(folder, f"--since={first}", b="test/lint/b"), "br")
 
 
 def an_earlier_pass_needs_a_commit_and_the_same_system(folder):
@@ -609,6 +620,7 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         each_program_of_a_suite_is_resumed_alone, a_filler_runs_beside_a_first_part_that_is_alone,
         a_filler_runs_beside_no_other_case_that_is_alone,
         a_search_finds_modules_that_are_imported_by_a_computed_name,
+        an_earlier_pass_does_not_excuse_changed_test_code_or_the_lint,
         an_earlier_pass_needs_a_commit_and_the_same_system)
 
 
