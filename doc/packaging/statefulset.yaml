@@ -62,7 +62,6 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DOMAIN
               value: etcd.$(NAMESPACE).svc.cluster.local
-            # Not flags, so that an earlier release starts too.
             - {name: ETCD_FEATURE_GATES, value: "InitialCorruptCheck=true,CompactHashCheck=true"}
             - {name: ETCD_MEMORY_LIMIT, value: auto}
             - {name: ETCD_QUOTA_COMPACTION, value: "70"}
