@@ -116,6 +116,7 @@ def wrong_values_are_refused(_folder):
     for value, text in (("tls.existingSecret=,jobs.omitSetup=true", "set tls.existingSecret"),
                         ("members=2", "members"), ("restore.number=1", "set restore.file"),
                         ("restore.number=1,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
+                        ("auth.existingSecret=a,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
                         ("restore.number=1,restore.file=a,restore.fetch.image=b", "not both"),
                         ("tls.clients=plain", "clients"), ("backup.upload.name=a", "upload"),
                         ("image.repository=", "set image.repository"), ("replicas=3", "replicas"),

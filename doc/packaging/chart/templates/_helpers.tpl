@@ -56,7 +56,7 @@ lacks may be missing, and must then mean its default.
 {{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
-{{/* Not empty if image.tag names a release that has neither --pod-dir nor `etcd pod`. */}}
+{{/* Not empty if image.tag names a release that lacks --pod-dir, --root-password-file and `etcd pod`. */}}
 {{- define "etcd.hasOldImage" -}}
 {{ if regexMatch "-c\\.0\\.[0-7]\\.[0-9]+($|@)" .Values.image.tag }}true{{ end }}
 {{- end }}

@@ -134,6 +134,9 @@ spec:
             {{- end }}
             {{- end }}
             {{- if $auth.existingSecret }}
+            {{- if include "etcd.hasOldImage" . }}
+            {{- fail "auth.existingSecret needs the image of release 0.8.0 or later; remove image.tag" }}
+            {{- end }}
             - --root-password-file=/etc/etcd-auth/password
             {{- end }}
             {{- if $jwt.existingSecret }}
