@@ -84,7 +84,7 @@ int apply__authenticate(struct apply *a, const void *msg)
 enum { HASH_TEXT_BYTES_MAX = 256 };
 
 /* Only etcd 3.4 and older proposed a password without hashing it. As in upstream, each member then
- * draws a salt of its own. The offline tools cannot, and store a hash that matches nothing. */
+ * draws a salt of its own. If no hash can be made, the stored one matches nothing. */
 static int change_with_password(struct apply *a, const struct auth_change *c, const char *password)
 {
     const struct bytes clear = pb_string(password);

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "login/clear_password.h"
 
 /* "$2a$10$", 22 characters of salt, 31 of digest. */
 enum { BCRYPT_BYTES = 60, BCRYPT_SALT_BYTES = 16, BCRYPT_COST_AT = 4, BCRYPT_DIGEST_AT = 29 };
@@ -57,6 +58,17 @@ int login_hash(const struct login_hash_opts *opts, struct bytes password,
     if (password.len == LOGIN_BCRYPT_PASSWORD_MAX && !opts->truncates)
         memcpy(setting + BCRYPT_SALT_AT, FULL_LENGTH_MARK, MARK_BYTES);
     return bcrypt(password, setting, out) == 0 ? 0 : E_NOMEM;
+}
+
+/* etcd 3.4 used bcrypt, and ignored the end of a long password. Ours would also stop at a NUL. */
+int login_hash_as_34(unsigned bcrypt_cost, struct bytes password, struct buf *hash_base64)
+{
+    const struct login_hash_opts opts = {.bcrypt_cost = bcrypt_cost, .truncates = true};
+    char hash[LOGIN_HASH_BYTES_MAX];
+    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) password.len = LOGIN_BCRYPT_PASSWORD_MAX;
+    if (memchr(password.data, 0, password.len) != NULL) return E_UNSUPPORTED;
+    const int rc = login_hash(&opts, password, hash);
+    return rc < 0 ? rc : text_put_base64(hash_base64, bytes_str(hash));
 }
 
 /* Go computes every variant ($2$, $2a$, $2b$, $2y$) in the same way. It compares only the digest,

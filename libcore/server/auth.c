@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
-#include "base/text.h"
+#include "login/clear_password.h"
 #include "os/file_util.h"
 #include "os/proc.h"
 
@@ -103,17 +103,10 @@ static int read_flags(struct server *s, struct errmsg *em)
     return 0;
 }
 
-/* etcd 3.4 used bcrypt, and ignored the end of a long password. Ours would also stop at a NUL. */
 static int hash_as_34(void *arg, struct bytes password, struct buf *hash_base64)
 {
     const struct server_auth *a = arg;
-    const struct login_hash_opts opts = {.bcrypt_cost = a->shared.hash.bcrypt_cost,
-                                         .truncates = true};
-    char hash[LOGIN_HASH_BYTES_MAX];
-    if (password.len > LOGIN_BCRYPT_PASSWORD_MAX) password.len = LOGIN_BCRYPT_PASSWORD_MAX;
-    if (memchr(password.data, 0, password.len) != NULL) return E_UNSUPPORTED;
-    const int rc = login_hash(&opts, password, hash);
-    return rc < 0 ? rc : text_put_base64(hash_base64, bytes_str(hash));
+    return login_hash_as_34(a->shared.hash.bcrypt_cost, password, hash_base64);
 }
 
 int server__auth_start(struct server *s, struct errmsg *em)

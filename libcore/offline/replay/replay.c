@@ -12,12 +12,15 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "auth/live.h"
 #include "backend/backend.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "convert/copy.h"
 #include "lease/lease.h"
+#include "login/clear_password.h"
+#include "login/password.h"
 #include "mvcc/compact.h"
 #include "node/node.h"
 #include "offline/db_file.h"
@@ -44,6 +47,8 @@ struct replay {
     struct storage_load load;
     struct storage_state state;
     struct mvcc *mvcc; /* that of `load` */
+    struct os_rwlock auth_lock;
+    struct auth_live *auth;
     struct apply *apply;
     struct errmsg *em;
 };
@@ -96,6 +101,25 @@ static bool nobody_waits(void *arg, uint64_t request_id)
     return false;
 }
 
+static int hash_password(void *arg, struct bytes password, struct buf *hash_base64)
+{
+    const struct replay *p = arg;
+    const int rc = login_hash_as_34(LOGIN_BCRYPT_COST_DEFAULT, password, hash_base64);
+    if (rc == E_UNSUPPORTED && p->o->warn != NULL) {
+        p->o->warn(p->o->warn_arg, "a password in the WAL contains a NUL and cannot be hashed; "
+                                   "set the user's password again");
+    }
+    return rc;
+}
+
+/* Nobody logs in, so no tokens are kept. */
+static int load_auth(struct replay *p)
+{
+    const struct auth_live_opts opts = {
+        .alloc = p->o->alloc, .lock = &p->auth_lock.face, .hash = hash_password, .hash_arg = p};
+    return auth_live_new(&opts, &p->auth);
+}
+
 static int load_apply(struct replay *p)
 {
     const struct apply_config config = {.member_id = p->r->member_id,
@@ -103,6 +127,7 @@ static int load_apply(struct replay *p)
                                         .leases = p->load.leases,
                                         .quota_bytes = -1,
                                         .learners_max = RAFT_MEMBERS_MAX,
+                                        .auth_live = p->auth,
                                         .waits = nobody_waits,
                                         .alloc = p->o->alloc};
     const struct apply_start start = storage_apply_start(&p->state);
@@ -256,16 +281,20 @@ static int apply_all(struct replay *p, struct offline__replayed *done)
 static int replay_file(struct replay p, const char *path, struct offline__replayed *done)
 {
     os_rwlock_init(&p.lock);
+    os_rwlock_init(&p.auth_lock);
     int rc = load_tables(&p, path);
+    if (rc == 0) rc = load_auth(&p);
     if (rc == 0) rc = load_apply(&p);
     if (rc == 0) rc = apply_all(&p, done);
     if (rc == 0) rc = commit(&p);
     apply_free(p.apply);
+    auth_live_free(p.auth);
     mvcc_free(p.mvcc);
     lease_free(p.load.leases);
     storage_load_deinit(&p.load);
     storage_state_deinit(&p.state);
     backend_lmdb_close(p.lmdb);
+    os_rwlock_deinit(&p.auth_lock);
     os_rwlock_deinit(&p.lock);
     return rc;
 }

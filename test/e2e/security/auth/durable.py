@@ -99,9 +99,8 @@ def upstream_takes_over_and_hands_back(folder):
     go_on(alone(member))
 
 
-def the_passwords_in_a_wal_of_34_are_kept(folder):
-    """3.4 proposes them in clear text. The first start applies one entry, and the second all."""
-    password = "long" * 20
+def killed_34_with_a_new_password(folder, password):
+    """3.4 proposes it in clear text, and only the WAL has it."""
     with secured(folder, program=debians_etcd()) as (member, api):
         store = os.path.join(member.data, "member/snap/db")
         member.stop()
@@ -112,13 +111,33 @@ def the_passwords_in_a_wal_of_34_are_kept(folder):
     member.kill()
     shutil.copy(f"{folder}/before", store)  # the kill has come before the commit
     member.program = Member(folder).program
+    return member
+
+
+def expect_new_password(member, password):
+    with Api(member.start()) as api:
+        expect(api.try_login("root", password).status, OK)
+        expect(api.try_login("root").status, WRONG_PASSWORD)
+    expect_alice(member)
+    member.stop()
+
+
+def the_passwords_in_a_wal_of_34_are_kept(folder):
+    """The first start applies one entry, and the second all."""
+    password = "long" * 20
+    member = killed_34_with_a_new_password(folder, password)
     for _ in range(2):
-        with Api(member.start()) as api:
-            expect(api.try_login("root", password).status, OK)
-            expect(api.try_login("root").status, WRONG_PASSWORD)
-        expect_alice(member)
-        member.stop()
-        os.unlink(store)
+        expect_new_password(member, password)
+        os.unlink(os.path.join(member.data, "member/snap/db"))
+
+
+def a_tool_keeps_the_passwords_in_a_wal_of_34(folder):
+    password = "long" * 20
+    member = killed_34_with_a_new_password(folder, password)
+    run("etcd-utl", "snapshot", "save", f"{folder}/saved.db", f"--data-dir={member.data}")
+    member.data = f"{folder}/restored"
+    run("etcd-utl", "snapshot", "restore", f"{folder}/saved.db", f"--data-dir={member.data}")
+    expect_new_password(member, password)
 
 
 def a_rebuild_reports_what_only_34_permitted(folder):
@@ -203,6 +222,8 @@ def register(tap):
                   a_rebuild_reports_what_only_34_permitted)
     tap.long_case("durable: the passwords in a WAL of 3.4 are kept",
                   the_passwords_in_a_wal_of_34_are_kept)
+    tap.long_case("durable: a tool keeps the passwords in a WAL of 3.4",
+                  a_tool_keeps_the_passwords_in_a_wal_of_34)
     for case in (restarts_keep_the_state, long_names_are_stored, a_restored_backup_has_the_state,
                  leases_expire):
         tap.case("durable: " + case.__name__.replace("_", " "), case)
