@@ -166,7 +166,6 @@ void storage_sendable_open(struct storage_sendable *h, const struct storage *s, 
     raise_floor(h, floor);
 }
 
-/* Version 0.3.0 knows only the file, and without it takes the newest snapshot for the floor. */
 int storage_sendable_cut(const struct storage *s, struct storage_writer *w,
                          const struct storage_snapshot *snap, struct wal_change change,
                          struct errmsg *em)
@@ -176,8 +175,5 @@ int storage_sendable_cut(const struct storage *s, struct storage_writer *w,
     int rc = storage_write_snap_file(w, snap, s->opts->alloc, em);
     if (rc == 0) rc = storage_write_snap_record(w, snap, em);
     if (rc == 0) rc = wal_save_change(w->wal, at, snap->conf, change, em);
-    if (rc == 0) rc = storage_sync(w, em);
-    if (rc < 0) return rc;
-    ASSERT(!storage_sync_due(w)); /* the floor may go only when its successor is durable */
-    return snap_marker_remove(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR, em);
+    return rc < 0 ? rc : storage_sync(w, em);
 }
