@@ -5,7 +5,6 @@
 #include "cli/spool.h"
 
 #include <fcntl.h>
-#include <signal.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -13,6 +12,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "os/file_util.h"
+#include "os/signal.h"
 #include "os/thread.h"
 
 /* A consumer that empties half of the memory in this time is fast enough to be waited for. */
@@ -211,7 +211,7 @@ static void deliver_until_drained(struct cli_spool *s)
 static void run_thread(void *arg)
 {
     struct cli_spool *s = arg;
-    (void)pthread_sigmask(SIG_SETMASK, &s->signals, NULL);
+    (void)signals_mask(SIG_SETMASK, s->signals);
     deliver_until_drained(s);
 }
 
@@ -219,7 +219,7 @@ static void run_thread(void *arg)
 
 static bool start_thread(struct cli_spool *s)
 {
-    (void)pthread_sigmask(SIG_SETMASK, NULL, &s->signals);
+    s->signals = signals_mask(SIG_BLOCK, SIGNALS(0));
     s->has_thread = thread_start(&s->thread, "spool", run_thread, s, NULL) == 0;
     return s->has_thread;
 }

@@ -36,7 +36,7 @@ static bool set_echo(int fd, bool on)
 
 static void hide(struct hiding *h)
 {
-    pthread_sigmask(SIG_BLOCK, &h->set, &h->before);
+    h->before = signals_mask(SIG_BLOCK, h->set);
     h->hidden = set_echo(h->fd, false);
 }
 
@@ -44,7 +44,7 @@ static void hide(struct hiding *h)
 static void show(struct hiding *h)
 {
     if (h->hidden) (void)set_echo(h->fd, true);
-    pthread_sigmask(SIG_SETMASK, &h->before, NULL);
+    (void)signals_mask(SIG_SETMASK, h->before);
 }
 
 /* Waits until there is something to read. */

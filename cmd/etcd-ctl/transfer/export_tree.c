@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -14,6 +13,7 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/seed.h"
+#include "os/signal.h"
 
 enum {
     DIRECTORY_FLAGS = O_PATH | O_DIRECTORY | O_CLOEXEC,
@@ -231,15 +231,14 @@ static int announce(struct export_tree *t, struct errmsg *em)
 static int write_staged(struct export_tree *t, struct errmsg *em)
 {
     sigset_t all;
-    sigset_t before;
     if (t->staged_count == 0) return 0;
     int rc = announce(t, em);
     /* A signal waits, so that it leaves no temporary file. */
     (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_BLOCK, &all, &before);
+    const sigset_t before = signals_mask(SIG_BLOCK, all);
     for (size_t next = 0; rc == 0 && next < t->staged_count;)
         rc = write_drafts(t, &next, em);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    (void)signals_mask(SIG_SETMASK, before);
     t->staged_count = t->staged_bytes = 0;
     arena_reset(&t->arena);
     return rc;
