@@ -1,6 +1,7 @@
 /* One flag places all commas: it is set after a value and cleared after a bracket or a name. */
 #include "base/json_write.h"
 
+#include "base/digits.h"
 #include "base/text.h"
 
 /* Two quotes, a sign and the 20 digits of UINT64_MAX. */
@@ -102,15 +103,13 @@ void json_put_bool(struct json_writer *w, const char *name, bool value)
 static void put_number(struct json_writer *w, const char *name, struct number n)
 {
     uint8_t text[NUMBER_BYTES_MAX];
-    size_t at = sizeof text;
-    if (n.quoted) text[--at] = '"';
-    do {
-        text[--at] = (uint8_t) "0123456789abcdef"[n.hex ? n.magnitude % 16 : n.magnitude % 10];
-        n.magnitude = n.hex ? n.magnitude / 16 : n.magnitude / 10;
-    } while (n.magnitude > 0);
-    if (n.negative) text[--at] = '-';
-    if (n.quoted) text[--at] = '"';
-    json_put_raw(w, name, bytes_of(text + at, sizeof text - at));
+    uint8_t *const end = text + sizeof text;
+    uint8_t *at = end;
+    if (n.quoted) *--at = '"';
+    at = n.hex ? digits_before(at, n.magnitude, 16) : digits_before(at, n.magnitude, 10);
+    if (n.negative) *--at = '-';
+    if (n.quoted) *--at = '"';
+    json_put_raw(w, name, bytes_of(at, (size_t)(end - at)));
 }
 
 static struct number signed_number(int64_t value, bool quoted)

@@ -3,19 +3,17 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 
+#include "base/digits.h"
 #include "base/err.h"
 #include "base/text.h"
 
 int text_put_hex(struct buf *b, struct bytes s)
 {
-    static const char digits[] = "0123456789abcdef";
     if (s.len > SIZE_MAX / 2) return E_TOOBIG;
     int rc = buf_reserve(b, 2 * s.len);
     if (rc < 0) return rc;
-    for (size_t i = 0; i < s.len; i++) {
-        b->data[b->len++] = (uint8_t)digits[s.data[i] >> 4];
-        b->data[b->len++] = (uint8_t)digits[s.data[i] & 15];
-    }
+    for (size_t i = 0; i < s.len; i++, b->len += 2)
+        digits_of_byte(b->data + b->len, s.data[i]);
     return 0;
 }
 

@@ -1,6 +1,7 @@
 /* Quoted strings as Go's strconv, encoding/json and zap write them. */
 #include "base/text.h"
 
+#include "base/digits.h"
 #include "base/err.h"
 #include "base/text_print_table.h"
 #include "base/unzeroed.h"
@@ -89,7 +90,7 @@ static uint8_t *write_code(uint8_t *at, char letter, unsigned digits, uint32_t c
 {
     at = write_escape(at, letter);
     while (digits-- > 0)
-        *at++ = (uint8_t) "0123456789abcdef"[code >> 4 * digits & 15];
+        *at++ = digits_one(code >> 4 * digits & 15);
     return at;
 }
 

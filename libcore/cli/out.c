@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/digits.h"
 #include "base/err.h"
 #include "base/secret.h"
 #include "base/text.h"
@@ -341,9 +342,8 @@ enum { ESCAPE_BYTES = 4, ESCAPED_PIECE_BYTES = 1024, RUNE_BYTES_MAX = 4 };
 
 static uint8_t *write_escaped(uint8_t *at, struct bytes s)
 {
-    static const uint8_t DIGITS[] = "0123456789abcdef";
     for (size_t i = 0; i < s.len; i++, at += ESCAPE_BYTES) {
-        const uint8_t four[] = {'\\', 'x', DIGITS[s.data[i] >> 4], DIGITS[s.data[i] & 15]};
+        const uint8_t four[] = {'\\', 'x', digits_one(s.data[i] >> 4), digits_one(s.data[i] & 15)};
         memcpy(at, four, ESCAPE_BYTES);
     }
     return at;

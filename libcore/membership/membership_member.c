@@ -2,6 +2,7 @@
 #include "membership/member.h"
 
 #include "base/assert.h"
+#include "base/digits.h"
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/json.h"
@@ -210,11 +211,8 @@ uint64_t member_id(const struct bytes *peer_urls, size_t peer_url_count, struct 
 
 size_t member_id_text(uint64_t id, char out[MEMBER_ID_TEXT_BYTES])
 {
-    static const char digits[] = "0123456789abcdef";
     size_t len = id == 0 ? 1 : (size_t)(64 - __builtin_clzll(id) + 3) / 4;
-    for (size_t i = 0; i < len; i++) {
-        out[i] = digits[id >> 4 * (len - 1 - i) & 15];
-    }
+    (void)digits_before((uint8_t *)out + len, id, 16);
     out[len] = 0;
     return len;
 }

@@ -1,18 +1,24 @@
 /* The traceparent header (W3C Trace Context, section 3.2), new IDs, and sampling. */
+#include <openssl/crypto.h>
+
+#include "base/digits.h"
 #include "trace/trace_int.h"
 
 enum { TRACE_ID_AT = 3, SPAN_ID_AT = 36, FLAGS_AT = 53, VERSION_INVALID = 0xff, FLAG_SAMPLED = 1 };
 
-static const char DIGITS[] = "0123456789abcdef";
-
 /* Only lower case is valid. */
+static int read_digit(uint8_t c)
+{
+    return c >= 'A' && c <= 'F' ? -1 : OPENSSL_hexchar2int(c);
+}
+
 static bool read_hex(const uint8_t *text, uint8_t *out, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        const char *high = memchr(DIGITS, text[2 * i], sizeof DIGITS - 1);
-        const char *low = memchr(DIGITS, text[2 * i + 1], sizeof DIGITS - 1);
-        if (high == NULL || low == NULL) return false;
-        out[i] = (uint8_t)((high - DIGITS) * 16 + (low - DIGITS));
+        const int high = read_digit(text[2 * i]);
+        const int low = read_digit(text[2 * i + 1]);
+        if (high < 0 || low < 0) return false;
+        out[i] = (uint8_t)(high << 4 | low);
     }
     return true;
 }
@@ -44,10 +50,8 @@ bool trace_context_parse(struct bytes text, struct trace_context *out)
 static void write_field(char *at, const uint8_t *data, size_t count)
 {
     at[-1] = '-';
-    for (size_t i = 0; i < count; i++) {
-        at[2 * i] = DIGITS[data[i] >> 4];
-        at[2 * i + 1] = DIGITS[data[i] & 15];
-    }
+    for (size_t i = 0; i < count; i++)
+        digits_of_byte((uint8_t *)at + 2 * i, data[i]);
 }
 
 struct bytes trace_context_format(const struct trace_context *c, char out[TRACE_PARENT_BYTES])

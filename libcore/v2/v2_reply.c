@@ -1,5 +1,6 @@
 /* Responses: their headers, and the two forms of errors. */
 #include "base/assert.h"
+#include "base/digits.h"
 #include "rpc/admit/away.h"
 #include "v2/v2_int.h"
 
@@ -42,14 +43,11 @@ struct json_writer v2__json(struct v2 *v)
 /* Without memory the header is left out. */
 static void add_number(struct v2_exchange *x, const char *name, uint64_t value, unsigned base)
 {
-    char *text = arena_new(&x->arena, NUMBER_BYTES_MAX);
+    uint8_t *text = arena_new(&x->arena, NUMBER_BYTES_MAX);
     if (text == NULL) return;
-    size_t at = NUMBER_BYTES_MAX;
-    do {
-        text[--at] = "0123456789abcdef"[value % base];
-        value /= base;
-    } while (value > 0);
-    rpc_http_add(&x->head, name, bytes_of(text + at, NUMBER_BYTES_MAX - at));
+    uint8_t *const end = text + NUMBER_BYTES_MAX;
+    const uint8_t *at = digits_before(end, value, base);
+    rpc_http_add(&x->head, name, bytes_of(at, (size_t)(end - at)));
 }
 
 void v2__add_cluster_id(struct v2_exchange *x)
