@@ -10,6 +10,7 @@ SETTINGS = re.compile(r"(?:^ETCD_.*\n)+", re.M)
 VARYING = re.compile(r"\b[0-9a-f]{12,16}\b|took = \S+|\S+T[\d:.]+Z")
 ISSUING = "Issuing a member's certificates"
 
+
 def expect_shown(page, heading, number, seen):
     """Compares with the page's output, apart from IDs, times and the order of members."""
     def words(text):
@@ -17,18 +18,22 @@ def expect_shown(page, heading, number, seen):
     shown = page.blocks[heading][number][4]
     expect(words(seen), words(shown), f"the output in '{heading}':\n{shown}and in fact:\n{seen}")
 
+
 def on_workstation(site, page, heading, number, before=""):
     """Runs a block, and requires the output that the page shows; returns that output."""
     seen = paste(site, before + checked(page.block(heading, number)))
     expect_shown(page, heading, number, seen)
     return seen
 
+
 def for_member(name, block):
     return re.sub(r"(?<= )c\b", name, block).replace(C, ADDRESSES[name])
+
 
 def start_with(site, block, added, host):
     """The reader puts the lines that `member add` has printed in place of the page's."""
     site.run(checked(SETTINGS.sub(SETTINGS.search(added)[0], block)), host)
+
 
 def prepare_machine(site, name, page):
     heading, host = "Preparing a new machine", ADDRESSES[name]
@@ -37,6 +42,7 @@ def prepare_machine(site, name, page):
     expect_shown(page, heading, 1, urls.replace(host, C))
     paste(site, Page("security").steps(ISSUING)
           .replace(f"name=a address={A}", f"name={name} address={host}"))
+
 
 def add_member(site, name, page):
     """The machine has settings, certificates and an empty directory, and `a` is a voter."""
@@ -51,6 +57,7 @@ def add_member(site, name, page):
         expect_shown(page, heading, 2, promoted)
         on_workstation(site, page, heading, 3)
 
+
 def replace_c(site, page, has_files=True):
     """Returns what `set-aside` has printed."""
     heading = "Replacing a member"
@@ -64,6 +71,7 @@ def replace_c(site, page, has_files=True):
     set_aside = site.run(checked(empty), C)
     add_member(site, "c", page)
     return set_aside
+
 
 def remove_c(site, page):
     heading = "Removing a member"

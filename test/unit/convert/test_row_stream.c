@@ -3,6 +3,7 @@
 #include "fixture.h"
 
 #include "backend/backend.h"
+#include "base/crc32c.h"
 #include "base/endian.h"
 #include "convert/convert_stream.h"
 #include "realdisk.h"
@@ -359,6 +360,21 @@ static void only_equal_settings_and_no_smaller_quota_suit(void **state)
     assert_false(row_stream_suits(row_stream_head(SETTINGS, raw), ZSTD));
 }
 
+static void a_head_of_another_format_does_not_suit(void **state)
+{
+    uint8_t raw[ROW_STREAM_HEAD_BYTES];
+    const struct bytes head = row_stream_head(SETTINGS, raw);
+    enum { HEAD_FORMAT_AT = 8 };
+    const size_t sum_at = sizeof raw - sizeof(uint32_t);
+    assert_int_equal(raw[HEAD_FORMAT_AT], 3);
+    for (uint8_t format = 2; format <= 4; format++) {
+        raw[HEAD_FORMAT_AT] = format;
+        endian_store_le32(raw + sum_at, crc32c(bytes_of(raw, sum_at)));
+        assert_true(row_stream_begins(head));
+        assert_int_equal(row_stream_suits(head, SETTINGS), format == 3);
+    }
+}
+
 static void one_run(struct test_heap *heap, void *arg)
 {
     struct transfer *t = arg;
@@ -390,6 +406,7 @@ int main(void)
         cmocka_unit_test(the_sender_stops_at_a_damaged_record),
         cmocka_unit_test(only_format_3_is_sent),
         cmocka_unit_test(only_equal_settings_and_no_smaller_quota_suit),
+        cmocka_unit_test(a_head_of_another_format_does_not_suit),
         cmocka_unit_test(each_failed_allocation_is_an_error),
     };
     return cmocka_run_group_tests_name("convert_row_stream", tests, NULL, NULL);

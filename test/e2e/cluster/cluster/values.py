@@ -347,7 +347,8 @@ def a_joiner_gets_the_store(folder, kind):
     until(lambda: "applied snapshot" in joiner.log(), "the joiner's snapshot")
 
 
-def a_corrected_value_never_reaches_upstream(folder, kind):
+def a_corrected_value_never_reaches_upstream(folder, kind, before_restart=False):
+    """After a restart, only the WAL shows a value that was corrected before it."""
     cluster = Cluster(folder, STEADY, LAX, size=2).start()
     first, second = cluster.members
     if kind == "URL":
@@ -356,10 +357,13 @@ def a_corrected_value_never_reaches_upstream(folder, kind):
         store_name(cluster, second)
     else:
         store_role(cluster, LONG_NAME)
+    if before_restart:
+        correct(cluster, kind)
     for member in cluster.members:
         member.stop()
         member.start()
-    correct(cluster, kind)
+    if not before_restart:
+        correct(cluster, kind)
     joiner = cluster.add(program=upstream()).start()
     joiner.insist("put", "from", "upstream")
     for member in (first, second):
@@ -378,6 +382,9 @@ def register(tap):
     for kind in ("URL", "name", "role"):
         tap.long_case(f"values: a bad {kind} that was corrected never reaches upstream",
                       a_corrected_value_never_reaches_upstream, kind)
+    for kind in ("URL", "role"):
+        tap.long_case(f"values: a bad {kind} that was corrected before a restart never reaches "
+                      "upstream", a_corrected_value_never_reaches_upstream, kind, True)
     for case in (a_new_member_with_a_bad_value_does_not_start, requests_with_bad_values_are_refused,
                  a_member_that_has_run_starts_with_bad_values, a_bad_url_is_not_announced_to_peers,
                  urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed,

@@ -71,9 +71,8 @@ def fill(member, count=2):
     lease = member.ctl("lease", "grant", "100000").split()[1]
     pairs["/leased"] = text(2500)
     member.ctl("put", f"--lease={lease}", "/leased", pairs["/leased"].decode())
-    if "Unimplemented" not in member.ctl("auth", "status", check=False).stderr:  # the first release
-        member.ctl("role", "add", "reader")
-        member.ctl("user", "add", "alice", "--no-password")
+    member.ctl("role", "add", "reader")
+    member.ctl("user", "add", "alice", "--no-password")
     return pairs
 
 

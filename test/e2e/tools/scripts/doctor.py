@@ -11,13 +11,14 @@ import time
 import types
 import urllib.request
 
-from cluster import QUICK_ELECTIONS, Cluster, upstream
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
 from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
 from raw import message, varint
 from reformat import change_unnoticed
 from relay import Relay
+from rows import rows_of
 from tested import tested
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
@@ -563,6 +564,55 @@ def member_lists_differ(folder):
     expect(("broken", "m3") in findings(showing(voter, learner, times=1)), False)
 
 
+def with_a_miscounting_member(folder):
+    """The store of the first member has the two other voters as learners."""
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
+    wrong = cluster[0]
+    wrong.insist("put", "key", "of all")
+    wrong.stop()
+    for other in cluster.others(wrong):
+        urls = f'"clientURLs":["http://{other.endpoint}"]'.encode()
+        change_unnoticed(wrong.data, urls, b'"isLearner":true'.ljust(len(urls)))
+    return cluster, wrong
+
+
+def expect_three_voters(cluster):
+    for member in cluster.members:
+        members = json.loads(member.insist("member", "list", "-w", "json"))["members"]
+        expect([m.get("isLearner", False) for m in members], [False] * 3)
+    expect_problems(cluster[0].endpoint, [])
+
+
+def a_replacement_cures_a_member_list(folder):
+    cluster, wrong = with_a_miscounting_member(folder)
+    wrong.start()
+    until(lambda: ("member-list", "broken", "m1") in
+          [(f["check"], f["severity"], f.get("member")) for f in doctor(cluster[1].endpoint)],
+          "doctor blames m1")
+    wrong_id = wrong.hex_id
+    wrong.stop()
+    cluster.members.remove(wrong)
+    cluster[0].insist("put", "key", "of the others")
+    cluster[0].ctl("member", "remove", wrong_id)
+    expect(cluster.add().start().insist("get", "key"), "key\nof the others\n")
+    expect_three_voters(cluster)
+
+
+def a_restore_cures_a_member_list(folder):
+    cluster, wrong = with_a_miscounting_member(folder)
+    for member in cluster.others(wrong):
+        member.stop()
+    wrong.start().insist("put", "key", "alone")
+    wrong.stop()
+    subprocess.run(["etcd-utl", "snapshot", "restore", wrong.data, "--all", "--bump-revision=auto",
+                    f"--output-dir={folder}/out", f"--initial-cluster={cluster.initial_cluster()}"],
+                   check=True, capture_output=True)
+    for member in cluster.members:
+        member.data = f"{folder}/out/{member.name}"
+    expect(cluster.start()[2].insist("get", "key"), "key\nalone\n")
+    expect_three_voters(cluster)
+
+
 def auth_revisions_differ(folder):
     """The relay changes one member's revision in its metrics: for good, or in the first response,
     as a change of users between two responses would."""
@@ -584,6 +634,55 @@ def auth_revisions_differ(folder):
     expect_problems(showing(2), ["broken auth-revision m3"], saying="revision 2 where m2 has 3")
     expect([f["severity"] for f in doctor(showing(2, times=1)) if f["check"] == "auth-revision"],
            ["ok"])
+
+
+def clear_the_auth_revision(member):
+    """Changes the store of a running member of upstream's, since a start would correct it. Its
+    snapshots then lack the revision, as those of version 0.3.0 did."""
+    def cleared():
+        with open(f"{member.data}/member/snap/db", "r+b") as store:
+            for row in re.finditer(rb"authRevision\0{7}\x01", store.read()):
+                os.pwrite(store.fileno(), b"\0", row.end() - 1)
+        return rows_of(member)["auth"][b"authRevision"] == bytes(8)
+    until(cleared, "a snapshot with auth revision 0")
+
+
+def the_cures_for_an_auth_revision(folder, restarts):
+    cluster = Cluster(folder, LAX, *EARLY_SNAPSHOTS, "--bcrypt-cost=4",
+                      programs=[upstream()] * 2).start()
+    first = cluster[0]
+    first.insist("import", "--escape", "--batch=1",
+                 input="".join(f"{i}\tv\n" for i in range(SNAPSHOT_LAG)))
+    for member in cluster.members:
+        clear_the_auth_revision(member)
+    third = cluster.add(program=upstream()).start()
+    expect_problems(first.endpoint, ["warning auth-revision m3"], saying="restart it")
+    for member in cluster.members[:2]:
+        member.stop()
+        member.program = f"{BIN}/etcd-server"
+        member.start()
+    if restarts:
+        third.stop()
+        third.start()
+    first.insist("user", "add", "root:secret")
+    first.insist("user", "grant-role", "root", "root")
+    first.insist("auth", "enable")
+    root = "--user=root:secret"
+    if not restarts:
+        expect_problems(first.endpoint, ["broken auth-revision m3"], root, saying="replace")
+        third.insist(root, "put", "only", "here")
+        expect(first.insist(root, "get", "only"), "", "the write is missing on the others")
+        third.insist(root, "snapshot", "save", os.path.join(folder, "third.db"))
+        first.insist(root, "member", "remove", third.hex_id)
+        third.kill()
+        cluster.members.remove(third)
+        third = cluster.new_member(program=upstream())
+        third.state = "existing"
+        first.insist(root, "member", "add", third.name, f"--peer-urls={third.peer_url}")
+        third.start()
+    third.insist(root, "put", "after", "the cure")
+    expect(first.insist(root, "get", "after"), "after\nthe cure\n")
+    expect_problems(first.endpoint, [], root)
 
 
 def a_peer_url_that_upstream_cannot_parse(folder):
@@ -621,7 +720,12 @@ def add(tap):
                   [None, "ETCD_PEER", "ETCD_36"], 100)
     tap.case("doctor: a failed read is no difference", a_failed_read_is_no_difference)
     tap.case("doctor: member lists differ", member_lists_differ)
+    tap.long_case("doctor: a replacement cures a member list", a_replacement_cures_a_member_list)
+    tap.long_case("doctor: a restore cures a member list", a_restore_cures_a_member_list)
     tap.case("doctor: auth revisions differ", auth_revisions_differ)
+    for restarts, cure in ((True, "a restart"), (False, "a replacement")):
+        tap.long_case(f"doctor, upstream: {cure} cures an auth revision",
+                      the_cures_for_an_auth_revision, restarts)
     tap.case("doctor: a peer URL that upstream cannot parse", a_peer_url_that_upstream_cannot_parse)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
