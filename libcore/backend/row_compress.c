@@ -8,7 +8,7 @@
  *     dense      zstd, level 1   zstd, level 1, with the dictionary, or without if that is smaller
  *
  * Readers accept each codec of their format in any row, so these choices can change without a new
- * format. doc/decisions/store-format.md has the measurements behind them. */
+ * format. doc/decisions/store-format.md has the reasons for them. */
 #include <zstd.h>
 
 #include "backend/dictionary.h"
