@@ -13,6 +13,7 @@ from harness import BIN, DEADLINE_S, expect, expect_in, until
 from peer_port import ask
 from raw import CLUSTER, Raw, all_of, message, one
 from recovery import LAX
+from retention import grow_the_store
 from rows import rows_of
 
 AUTH = "/etcdserverpb.Auth/"
@@ -347,8 +348,7 @@ def a_joiner_gets_the_store(folder, kind):
     until(lambda: "applied snapshot" in joiner.log(), "the joiner's snapshot")
 
 
-def a_corrected_value_never_reaches_upstream(folder, kind, before_restart=False):
-    """After a restart, only the WAL shows a value that was corrected before it."""
+def a_corrected_value_never_reaches_upstream(folder, kind):
     cluster = Cluster(folder, STEADY, LAX, size=2).start()
     first, second = cluster.members
     if kind == "URL":
@@ -357,13 +357,10 @@ def a_corrected_value_never_reaches_upstream(folder, kind, before_restart=False)
         store_name(cluster, second)
     else:
         store_role(cluster, LONG_NAME)
-    if before_restart:
-        correct(cluster, kind)
     for member in cluster.members:
         member.stop()
         member.start()
-    if not before_restart:
-        correct(cluster, kind)
+    correct(cluster, kind)
     joiner = cluster.add(program=upstream()).start()
     joiner.insist("put", "from", "upstream")
     for member in (first, second):
@@ -375,6 +372,29 @@ def a_corrected_value_never_reaches_upstream(folder, kind, before_restart=False)
     go_on(cluster)
 
 
+def corrected_while_upstream_is_away(folder, kind):
+    """After a restart, only the WAL shows the value. The store is larger than the missed entries,
+    so the leader would otherwise send those."""
+    cluster = Cluster(folder, STEADY, LAX, programs=[None, None, upstream()]).start()
+    *ours, away = cluster.members
+    grow_the_store(ours[0], 1)
+    cluster.expect_equal_hashes()
+    away.stop()
+    if kind == "URL":
+        store_urls(cluster, ours[1], [bracketed(ours[1])])
+    else:
+        store_role(cluster, LONG_NAME)
+    correct(cluster, kind)
+    for member in ours:
+        member.insist("put", "corrected", member.name)
+    for member in ours:
+        member.stop()
+    for member in [member.spawn() for member in ours]:
+        member.insist("put", "restarted", member.name)
+    away.start().insist("put", "from", "upstream")
+    expect_in("restored snapshot", away.log())
+
+
 def register(tap):
     for kind in ("URL", "blank", "name", "role"):
         tap.case(f"values: after a bad {kind}, a joiner gets the store", a_joiner_gets_the_store,
@@ -384,7 +404,7 @@ def register(tap):
                       a_corrected_value_never_reaches_upstream, kind)
     for kind in ("URL", "role"):
         tap.long_case(f"values: a bad {kind} that was corrected before a restart never reaches "
-                      "upstream", a_corrected_value_never_reaches_upstream, kind, True)
+                      "upstream", corrected_while_upstream_is_away, kind)
     for case in (a_new_member_with_a_bad_value_does_not_start, requests_with_bad_values_are_refused,
                  a_member_that_has_run_starts_with_bad_values, a_bad_url_is_not_announced_to_peers,
                  urls_are_dialled_however_they_are_spelled, names_with_nul_can_be_removed,
