@@ -8,7 +8,9 @@ enum {
     PB_TXN_FOR_WATCH = 2000,
     /* Opaque bytes in the response to such a request with a token. They are equal only for tokens
      * of the same user and password, and empty if the member knows no user. */
-    PB_TXN_LOGIN = 2000
+    PB_TXN_LOGIN = 2000,
+    /* A number in the response to such a request: the member's lineage, unless it has none. */
+    PB_TXN_LINEAGE = 2001
 };
 
 #endif

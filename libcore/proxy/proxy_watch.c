@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "client/client.h"
+#include "pb/shared_watch.h"
 
 enum { REASON_BYTES_MAX = 1024, REFRESH_MS = 5000 };
 
@@ -153,6 +154,15 @@ static void check_revision(struct watcher *w)
         proxy__watcher_break(w);
 }
 
+/* Notes the lineage in the response to a check, and returns whether the stream has seen another. */
+static bool changes_lineage(struct stream *s, struct bytes checked)
+{
+    const int64_t before = s->lineage;
+    const int64_t now = proxy__number(checked, PB_TXN_LINEAGE);
+    if (now != 0) s->lineage = s->hub->lineage = now;
+    return before != 0 && before != s->lineage;
+}
+
 static void on_probed(void *arg, const struct outcome *o)
 {
     struct watcher *w = arg;
@@ -168,7 +178,10 @@ static void on_probed(void *arg, const struct outcome *o)
     w->election_ns = 0;
     s->header = proxy__header_parse(o->response);
     const char *reason = w == s->creating ? objection(w) : NULL;
-    if (reason != NULL) {
+    if (changes_lineage(s, o->response)) {
+        proxy__stream_fail(s, bytes_str("grpc-proxy: the cluster has another lineage, as after a "
+                                        "restore; read the keys and watch again"));
+    } else if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
     } else if (proxy__group_sort(w, o->response) < 0) {
         proxy__stream_fail(s, bytes_str(PROXY_SHORT_OF_MEMORY));

@@ -152,13 +152,20 @@ static size_t batches_for_response(struct batch *const *batches, size_t count)
     return n;
 }
 
+/* Of a watcher that was parked, and so was not checked when the feeds broke. */
+static bool may_have_missed_restore(const struct watcher *w)
+{
+    const struct feed *live = w->group->live;
+    const struct stream *s = w->stream;
+    return live == NULL || live->next <= w->reached || s->lineage != s->hub->lineage;
+}
+
 void proxy__watcher_serve(struct watcher *w)
 {
     struct feed *f = w->feed;
     struct stream *s = w->stream;
-    const struct feed *live = w->group->live;
-    if (f == NULL && (live == NULL || live->next <= w->reached)) {
-        proxy__watcher_break(w); /* it was parked, so it may have missed a restore */
+    if (f == NULL && may_have_missed_restore(w)) {
+        proxy__watcher_break(w);
         return;
     }
     if (f == NULL || w->next < f->floor) {

@@ -47,6 +47,7 @@ struct watches {
     uint64_t armed_ns;
     uint64_t progress_serial; /* counts the clients' progress requests */
     uint64_t events_shared;
+    int64_t lineage; /* the last that any check has reported; 0: none */
 };
 
 struct stream {
@@ -64,6 +65,7 @@ struct stream {
     int64_t next_id;
     uint64_t progress_serial;
     struct header header; /* the latest from the cluster */
+    int64_t lineage;      /* likewise; 0: none */
 };
 
 struct watcher {

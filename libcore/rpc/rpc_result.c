@@ -387,7 +387,7 @@ void rpc__reply_result(struct rpc_call *c)
     const struct apply_result *r = c->job.wait.result;
     ASSERT(r->error != 0 || r->op_count > 0);
     int rc = r->error != 0 ? r->error : make_one_piece(c->t, r);
-    if (rc == 0 && c->id.for_watch) rc = rpc__put_login(c, &c->t->out);
+    if (rc == 0 && c->id.for_watch) rc = rpc__put_watch_check(c, &c->t->out);
     if (rc == 0) {
         rpc__reply(c, buf_bytes(&c->t->out));
         return;

@@ -67,8 +67,8 @@ int rpc__gate(struct rpc_call *c, struct bytes msg);
  * linearizable read and returns RPC_WAITS. Errors: E_NOMEM. */
 int rpc__catch_up(struct rpc_call *c, struct bytes msg);
 
-/* Appends PB_TXN_LOGIN for the caller to a TxnResponse. Errors: those of the buffer. */
-int rpc__put_login(struct rpc_call *c, struct buf *out);
+/* Appends the fields of pb/shared_watch.h to a TxnResponse. Errors: those of the buffer. */
+int rpc__put_watch_check(struct rpc_call *c, struct buf *out);
 
 /* Returns whether the call is for the status or the member list, which a member reports even to the
  * holder of a JWT that is ahead of it or of another lineage. */

@@ -153,12 +153,11 @@ static bool is_marked(struct bytes msg, uint32_t number)
  * So the next change, which often follows at once, must not outdate the JWT of that login. */
 static bool is_for_watch(const struct rpc_call *c, struct bytes msg)
 {
-    if (c->t->member->auth == NULL || c->token.data == NULL) return false;
     return c->method->handle == rpc__watch ||
            (c->method->handle == rpc__kv_txn && is_marked(msg, PB_TXN_FOR_WATCH));
 }
 
-int rpc__put_login(struct rpc_call *c, struct buf *out)
+static int put_login(struct rpc_call *c, struct buf *out)
 {
     const bool known = rpc__identify(c) == 0 && enabled(c);
     const struct auth_user *u = known ? auth_user_find(c->t->auth.version, c->id.who.user) : NULL;
@@ -167,6 +166,14 @@ int rpc__put_login(struct rpc_call *c, struct buf *out)
     int rc = pb_put_len(out, PB_TXN_LOGIN, pb_uint_size(1, revision) + pb_len_size(2, u->name.len));
     if (rc == 0) rc = pb_put_uint(out, 1, revision);
     return rc < 0 ? rc : pb_put_bytes(out, 2, u->name);
+}
+
+int rpc__put_watch_check(struct rpc_call *c, struct buf *out)
+{
+    const struct rpc_member *m = c->t->member;
+    const uint64_t lineage = rpc__jwt_lineage(m);
+    const int rc = m->auth != NULL && c->token.data != NULL ? put_login(c, out) : 0;
+    return rc < 0 || lineage == 0 ? rc : pb_put_uint(out, PB_TXN_LINEAGE, lineage);
 }
 
 /* A member that is cut off must still report its state to a user who has logged in elsewhere. */

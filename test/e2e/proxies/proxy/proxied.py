@@ -154,18 +154,27 @@ def setup(folder, *flags, member_flags=()):
     return m, proxy, client(m), client(proxy)
 
 
+def await_lineage(m):
+    until(lambda: "recorded the cluster's lineage" in m.log(), "the lineage")
+
+
 @contextlib.contextmanager
-def rolled_back(m, proxy):
-    """Backs the member up, and restores it after the block, with its IDs and its old revision."""
+def rolled_back(m, proxy, puts=0):
+    """Backs the member up, and restores it after the block, with its IDs and its old revision.
+    The restored member gets `puts` writes before the proxy reaches it."""
     backup, peer = os.path.join(m.folder, "backup.db"), f"http://127.0.0.1:{m.peer_port}"
     m.ctl("snapshot", "save", backup)
     yield
-    m.kill()
-    shutil.rmtree(m.data)
-    api.run("etcd-utl", "snapshot", "restore", "--bump-revision=0", backup, f"--data-dir={m.data}",
-            "--to-storage=bbolt",
-            f"--initial-cluster={m.name}={peer}", f"--initial-advertise-peer-urls={peer}")
-    m.start()
+    with paused(proxy):
+        m.kill()
+        shutil.rmtree(m.data)
+        api.run("etcd-utl", "snapshot", "restore", "--bump-revision=0", backup,
+                f"--data-dir={m.data}", "--to-storage=bbolt", f"--initial-cluster={m.name}={peer}",
+                f"--initial-advertise-peer-urls={peer}")
+        m.start()
+        for _ in range(puts):
+            await_lineage(m)
+            m.ctl("put", "other", "v")
     proxy.wait_for("connected to an endpoint", 2)
 
 

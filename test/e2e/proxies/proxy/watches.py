@@ -5,8 +5,9 @@ import random
 import h2
 from cluster import Cluster, upstream
 from harness import Member, expect, expect_in, until
-from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Ended, Proxy, Watch, client,
-                     metric, paused, revision, rolled_back, setup, three, watches_at)
+from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Ended, Proxy, Watch,
+                     await_lineage, client, metric, paused, revision, rolled_back, setup, three,
+                     watches_at)
 from raw import message, op_put
 
 
@@ -127,6 +128,20 @@ def a_restore_ends_the_streams_that_were_ahead_of_it(folder):
         expect(busy.values(1), ["lost"])
         quiet = Watch(proxy).create("quiet")
     expect([busy.end()[0], quiet.end()[0]], [14, 14])
+
+
+def a_restore_ends_the_streams_that_it_has_passed(folder):
+    if SETTINGS["member"]:
+        return  # upstream's members have no lineage
+    m, proxy, direct, _ = setup(folder)
+    await_lineage(m)
+    with rolled_back(m, proxy, puts=2):
+        watch = Watch(proxy).create("k")
+        direct.put("k", "lost")
+        expect(watch.values(1), ["lost"])
+    code, text = watch.end()
+    expect(code, 14)
+    expect_in("another lineage", text)
 
 
 def a_restore_ends_the_streams_that_were_not_read(folder):
@@ -379,6 +394,7 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream,
          clients_that_do_not_read_keep_no_other_out,
          a_restore_ends_the_streams_that_were_ahead_of_it,
+         a_restore_ends_the_streams_that_it_has_passed,
          a_watcher_of_a_future_revision_survives_a_restart,
          a_quiet_watcher_that_falls_behind_needs_no_older_revision]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
