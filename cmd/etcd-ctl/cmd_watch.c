@@ -77,10 +77,10 @@ static size_t admit_events(struct watching *w, const Etcdserverpb__WatchResponse
 
 static int show(struct watching *w, const struct watch_target *t, struct errmsg *em)
 {
-    Etcdserverpb__WatchResponse r = *w->follower.response;
-    struct watch_delivery d = {.target = t, .cluster = {w->follower.cluster_id, w->follower.known}};
-    bool by_user = r.watch_id == -1 ? w->follower.watch.progress_interval_ns == 0
-                                    : t->progress_notify;
+    const struct follower *f = &w->follower;
+    Etcdserverpb__WatchResponse r = *f->response;
+    struct watch_delivery d = {.target = t, .cluster = {f->cluster_id, f->lineage, f->known}};
+    bool by_user = r.watch_id == -1 ? f->watch.progress_interval_ns == 0 : t->progress_notify;
     d.is_notice = r.n_events == 0 && !r.canceled && r.header->revision != 0;
     d.prints = r.canceled || (!r.created && (by_user || !d.is_notice));
     r.n_events = d.prints ? admit_events(w, &r) : 0;
@@ -292,6 +292,7 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     follow_init(&w.follower, ctl);
     w.follower.known = w.output.resume.is_awaited ? 0 : w.output.resume.revision;
     w.follower.cluster_id = w.output.resume.cluster_id;
+    w.follower.lineage = w.output.resume.lineage;
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
     w.follower.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
     hangup_start(&w.hangup, ctl->client);
@@ -328,7 +329,7 @@ const struct cli_command ctl_watch_command = {
         "at least once. Without a command, the output must not be a pipe. If the "
         "file exists, it overrides --rev, and --count handles the rest of the last revision before "
         "it exits. The exit code is 8 if the file's revision has been compacted, or belongs to "
-        "another cluster.\n\n"
+        "another cluster or to the time before a restore.\n\n"
         "Examples:\n"
         "  etcd-ctl watch /app/ --prefix\n"
         "  etcd-ctl watch /app/config --resume-file app.rev -- systemctl reload app",

@@ -60,8 +60,16 @@ static int send_progress(struct client_watch *w)
     Etcdserverpb__WatchProgressRequest progress = ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
     request.request_union_case = ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
     request.progress_request = &progress;
-    w->wants_progress = false;
     return client__stream_send(w->stream, &request.base);
+}
+
+/* Older releases of upstream 3.4 and 3.5 respond to a progress request at once, even before events
+ * that are still to come. Only they respond while the stream has no watcher. */
+static int test_progress(struct client_watch *w)
+{
+    w->has_watcher = false;
+    w->notices_count = w->tests_progress;
+    return w->tests_progress ? send_progress(w) : 0;
 }
 
 /* Upstream ignores a request while a watcher catches up, and its proxy logs each as an error. */
@@ -79,6 +87,16 @@ static uint64_t patience_ns(const struct client_watch *w, uint64_t timeout_ns)
     return w->progress_due_ns > now_ns ? w->progress_due_ns - now_ns : 1;
 }
 
+static int request_progress(struct client_watch *w, bool fresh)
+{
+    bool due = !fresh && client__now(w->client) >= w->progress_due_ns;
+    if (due && w->ignored_requests < DOUBLINGS_MAX) w->ignored_requests++;
+    if (due || fresh) schedule_progress(w);
+    if (!due && !w->wants_progress) return 0;
+    w->wants_progress = false;
+    return send_progress(w);
+}
+
 /* Opens a stream if there is none, and sends the watchers that it lacks. */
 static int subscribe(struct client_watch *w, struct client_status *st)
 {
@@ -89,14 +107,12 @@ static int subscribe(struct client_watch *w, struct client_status *st)
     bool fresh = w->stream == NULL;
     int rc = fresh ? client_stream_open(w->client, &request, false, &w->stream, st) : 0;
     if (fresh) w->opened_ns = client__now(w->client);
+    if (fresh && rc == 0) rc = test_progress(w);
     for (struct client_watcher *t = after(w, NULL); t != NULL && rc == 0; t = after(w, t)) {
         if (fresh) t->sent = t->created = false;
         if (!t->sent) rc = send_create(w, t);
     }
-    bool due = !fresh && client__now(w->client) >= w->progress_due_ns;
-    if (due && w->ignored_requests < DOUBLINGS_MAX) w->ignored_requests++;
-    if (due || fresh) schedule_progress(w);
-    return rc == 0 && (due || w->wants_progress) ? send_progress(w) : rc;
+    return rc < 0 ? rc : request_progress(w, fresh);
 }
 
 /* Decodes why a watcher was canceled. The wire has only a text, which may spell out a status. */
@@ -136,6 +152,9 @@ static int receive(struct client_watch *w, uint64_t timeout_ns, struct client_st
     rc = r->canceled ? cancel_status(r, st) : 0;
     if (client_needs_login(w->client, rc)) return rc;
     w->response = r;
+    w->has_watcher |= r->created;
+    w->notices_count &= w->has_watcher;
+    if (!w->has_watcher) return 0;
     w->retry.logins = 0;
     /* A member that gets no entries still creates each watcher, and then ends the stream. */
     if (!r->created) w->election_ns = 0;
@@ -168,6 +187,7 @@ static bool deliver(struct client_watch *w)
     if (r->n_events > 0) revision = r->events[r->n_events - 1]->kv->mod_revision;
     /* Events count even behind `next`: upstream 3.4 lets a progress notice overtake them. */
     bool moves = r->created ? t->next == 0 : r->n_events > 0 || t->next <= revision;
+    if (r->watch_id == ALL_WATCHERS && !w->notices_count) moves = false;
     if (moves && !r->canceled && revision > 0 && revision < INT64_MAX) t->next = revision + 1;
     if (r->canceled) list_remove(&t->link);
     return true;
@@ -207,4 +227,13 @@ int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client
         if (rc < 0) return rc;
     } while (timeout_ns == 0);
     return E_AGAIN;
+}
+
+void client_watch_prefer_endpoint(struct client_watch *w)
+{
+    struct client_channel *ch = &w->client->channel;
+    const struct client_link *link = w->stream != NULL ? w->stream->link : NULL;
+    for (size_t i = 0; link != NULL && i < ch->count; i++) {
+        if (ch->endpoints[i] == link->endpoint) ch->next = i;
+    }
 }

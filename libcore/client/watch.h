@@ -25,6 +25,9 @@ struct client_watch {
     /* If not 0, notices are also requested after this much silence. Otherwise they come every ten
      * minutes, and a compaction in between ends a quiet watcher whose stream then fails. */
     uint64_t progress_interval_ns;
+    /* Each stream first tests whether the server lets a requested notice overtake events. Such a
+     * notice moves `next` only after that test has passed. */
+    bool tests_progress;
     struct list watchers;
     /* The result of client_watch_next(), valid until the next call: */
     struct client_watcher *watcher;
@@ -35,6 +38,8 @@ struct client_watch {
     uint64_t progress_due_ns;
     uint64_t opened_ns, election_ns; /* for client_awaits_election() */
     bool has_worked;
+    bool notices_count;        /* requested notices of this stream do not overtake events */
+    bool has_watcher;          /* the server has responded to a create request on this stream */
     unsigned ignored_requests; /* for progress, since the last response */
 };
 
@@ -49,5 +54,8 @@ void client_watch_add(struct client_watch *w, struct client_watcher *watcher);
  * response, and progress notices come unasked. `*st` has the reason of a `canceled` response.
  * Errors: E_AGAIN `timeout_ns` (0: none) has passed; others with `*st`, unless they are local. */
 int client_watch_next(struct client_watch *w, uint64_t timeout_ns, struct client_status *st);
+
+/* Has the client's next call go to the endpoint of the stream, unless that is in trouble. */
+void client_watch_prefer_endpoint(struct client_watch *w);
 
 #endif

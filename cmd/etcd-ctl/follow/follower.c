@@ -4,17 +4,24 @@
 #include <inttypes.h>
 
 #include "../keys/call.h"
+#include "backup/lineage.h"
+#include "os/heap.h"
+#include "os/seed.h"
 #include "pb/pack.h"
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
 #define GAP_PAUSE_NS         (100 * UINT64_C(1000000))
 
+enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, STATUS_BYTES_MAX = 1024 * 1024 };
+
 void follow_init(struct follower *f, struct ctl *ctl)
 {
     *f = (struct follower){.ctl = ctl};
     client_watch_init(&f->watch, ctl->client);
     f->watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
+    f->watch.tests_progress = true;
+    backoff_init(&f->lineage_pause, LINEAGE_PAUSE_MS, LINEAGE_PAUSE_MS_MAX, os_seed());
 }
 
 void follow_deinit(struct follower *f)
@@ -50,8 +57,46 @@ static int read_at(struct follower *f, int64_t *revision)
     return rpc.rc == E_FUTURE_REV || rpc.rc == E_INTR || rpc.rc == E_DEADLINE_EXCEEDED ? rpc.rc : 0;
 }
 
-/* Sets `gap` if the response does not continue the history up to `position`. */
-static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
+int follow_ask_lineage(struct ctl *ctl, struct client *client, uint64_t *lineage)
+{
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    struct errmsg ignored = {""};
+    struct arena arena;
+    struct ctl_rpc rpc = {.client = client, .arena = &arena};
+    request.history = true;
+    arena_init(&arena, &os_heap, STATUS_BYTES_MAX);
+    const Etcdserverpb__StatusResponse *r = ctl_call(ctl, &rpc, &request.base, &ignored);
+    /* A member that has missed a restore reports its old lineage, and has no leader. */
+    *lineage = r != NULL && r->leader != 0 ? r->historyid : 0;
+    arena_deinit(&arena);
+    return rpc.rc;
+}
+
+/* A cluster gets the inherited lineage when it comes back from upstream without its own. */
+bool follow_lineage_changed(uint64_t before, uint64_t now)
+{
+    return before != 0 && now != 0 && now != before && now != BACKUP_LINEAGE_INHERITED;
+}
+
+/* Asks the member of a new stream for the lineage. While there is none, it asks again at later
+ * responses, ever more rarely. Leaves `*lineage` alone if no query is due. Errors: E_INTR. */
+static int read_lineage(struct follower *f, uint64_t *lineage)
+{
+    if (f->response->created) {
+        f->lineage_due_ns = 0;
+        backoff_reset(&f->lineage_pause);
+    }
+    if (f->wary || ctl_now_ns() < f->lineage_due_ns) return 0;
+    client_watch_prefer_endpoint(&f->watch);
+    const int rc = follow_ask_lineage(f->ctl, f->ctl->client, lineage);
+    f->lineage_due_ns = *lineage != 0 || rc == E_PERMISSION_DENIED
+                            ? SESSION_NEVER
+                            : ctl_now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;
+    return rc == E_INTR ? rc : 0;
+}
+
+/* Sets `gap` if the header of the response does not continue the history up to `position`. */
+static int check_header(struct follower *f, int64_t position, struct errmsg *em)
 {
     const Etcdserverpb__ResponseHeader *h = f->response->header;
     int64_t reached = position < f->known ? position : f->known;
@@ -72,6 +117,20 @@ static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
                    reached);
     }
     return 0;
+}
+
+/* Sets `gap` if the response does not continue the history up to `position`, and sets `lineage`. */
+static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
+{
+    uint64_t lineage = 0;
+    int rc = check_header(f, position, em);
+    if (rc == 0) rc = read_lineage(f, &lineage);
+    if (f->gap == FOLLOW_NO_GAP && follow_lineage_changed(f->lineage, lineage)) {
+        f->gap = FOLLOW_OTHER_LINEAGE;
+        errmsg_set(em, "the cluster has another lineage, as after a restore");
+    }
+    if (lineage != 0 || f->gap != FOLLOW_NO_GAP) f->lineage = lineage;
+    return rc;
 }
 
 /* Takes back the response, and moves the watchers that are beyond the cluster to its present. */
@@ -99,7 +158,7 @@ static int take_response(struct follower *f, struct errmsg *em)
     f->has_started = true;
     if (r->header->cluster_id != 0) f->cluster_id = r->header->cluster_id;
     if (f->gap != FOLLOW_NO_GAP) {
-        rc = cross_gap(f, next - 1);
+        if (rc == 0) rc = cross_gap(f, next - 1);
     } else if (r->header->revision > f->known) {
         f->known = r->header->revision;
     }

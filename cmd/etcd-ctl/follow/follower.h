@@ -1,7 +1,7 @@
-/* The watch loop of every command that follows keys. A follower remembers its cluster, its keys,
- * and its position, which is the last revision that the command has received. If changes after the
- * position may be missing, the follower reports a gap, so that no command silently continues with
- * stale data.
+/* The watch loop of every command that follows keys. A follower remembers its cluster, that
+ * cluster's lineage, its keys, and its position, which is the last revision that the command has
+ * received. If changes after the position may be missing, the follower reports a gap, so that no
+ * command silently continues with stale data.
  * Thread: the one that owns `ctl->client`. */
 #ifndef ETCD_CTL_FOLLOWER_H
 #define ETCD_CTL_FOLLOWER_H
@@ -14,6 +14,7 @@ enum follow_gap {
     FOLLOW_COMPACTED,
     FOLLOW_RESTORED, /* the cluster's revision is below the position */
     FOLLOW_OTHER_CLUSTER,
+    FOLLOW_OTHER_LINEAGE,
     FOLLOW_UNSURE /* only for a follower that is `wary` */
 };
 
@@ -23,17 +24,21 @@ struct follower {
     struct client_watch watch;
     struct client_watcher range; /* of follow_range() */
     uint64_t cluster_id;         /* 0: the next response sets it */
+    uint64_t lineage;            /* 0: not known yet */
     int64_t known;               /* the highest revision that this cluster is known to have had */
-    /* A restored cluster that has passed its old revision again looks like the old cluster. A wary
-     * follower therefore reports FOLLOW_UNSURE for each new stream and, through a proxy, whenever
-     * the revision falls. A wary follower cannot continue after a gap. */
+    /* Without a lineage, a restored cluster that has passed its old revision again looks like the
+     * old cluster. A wary follower therefore reports FOLLOW_UNSURE for each new stream and, through
+     * a proxy, whenever the revision falls. A wary follower cannot continue after a gap. */
     bool wary;
     bool impatient; /* the follower's reads fail after --command-timeout */
     /* The results of follow_next(), until the next call: */
     const Etcdserverpb__WatchResponse *response; /* may cancel a watcher; NULL: none */
     struct client_status status;
     enum follow_gap gap;
-    bool has_started; /* private */
+    /* private */
+    bool has_started;
+    uint64_t lineage_due_ns; /* of the next query */
+    struct backoff lineage_pause;
 };
 
 /* Borrows `ctl` until follow_deinit(), which may be called more than once. `f` must not move. */
@@ -46,11 +51,19 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
 
 /* Waits for the next response. Returns 0, or E_AGAIN once `until_ns` (ctl_now_ns()) has passed.
  *
- * After a restore or a change of cluster, `cluster_id` and `known` describe the present cluster.
- * Further calls continue in that cluster, at the position or at `known`, whichever is earlier.
+ * After a restore or a change of cluster, `cluster_id`, `lineage` and `known` describe the present
+ * cluster. Further calls continue there, at the position or at `known`, whichever is earlier.
  * Errors: those of the cluster; E_COMPACTED for FOLLOW_COMPACTED, and E_FUTURE_REV for any other
  *         `gap`. All have their text in `em`. */
 int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em);
+
+/* Asks a member of `client` for its cluster's lineage. Sets `*lineage`, to 0 if the member does not
+ * tell. Returns 0 or the error of the call, which it does not report. */
+int follow_ask_lineage(struct ctl *ctl, struct client *client, uint64_t *lineage);
+
+/* Returns whether a cluster that had the lineage `before` must have been restored or bootstrapped
+ * again, if it has `now`. */
+bool follow_lineage_changed(uint64_t before, uint64_t now);
 
 enum follow_event { FOLLOW_LISTED, FOLLOW_PUT, FOLLOW_DELETED };
 enum { FOLLOW_LIST_AGAIN = -1, FOLLOW_DONE = -2 };

@@ -1,9 +1,10 @@
-/* The resume file and its identity. That is one line of six hexadecimal numbers of 16 digits:
+/* The resume file and its identity. That is one line of seven hexadecimal numbers of 16 digits:
  *
  *   the cluster ID; a checksum of the range;
  *   the revision that the file had, and the one that it was about to get;
- *   0, or the file's modification time when a watch refused it in another cluster;
- *   0, or the revision again if it stands for a --rev that the cluster had not reached.
+ *   0, or the file's modification time when a watch refused it in another or a restored cluster;
+ *   0, or the revision again if it stands for a --rev that the cluster had not reached;
+ *   the cluster's lineage, or 0.
  *
  * The identity does not apply to a file that a script has written since, which these revisions and
  * this time reveal. Otherwise a script that starts over in another cluster would never succeed. */
@@ -37,7 +38,8 @@ static int open_identity(const struct resume *r, int flags)
     return unlink(path) < 0 && errno != ENOENT ? -1 : open(path, flags | O_EXCL | O_CLOEXEC, 0644);
 }
 
-/* An identity that is absent or damaged stays unknown. That of 0.7.0 lacks the last number. */
+/* An identity that is absent or damaged stays unknown. 0.7.0 writes only five numbers, and leaves
+ * ours after its newline. */
 static void read_identity(struct resume *r)
 {
     uint8_t text[IDENTITY_BYTES];
@@ -47,6 +49,7 @@ static void read_identity(struct resume *r)
     for (ssize_t i = 0; i < count && valid; i++) {
         const struct bytes digits = bytes_of(text + i * (DIGITS + 1), DIGITS);
         valid = text_parse_uint(digits, 16, &r->identity[i], NULL) == 0;
+        if (digits.data[DIGITS] == '\n') break;
     }
     if (!valid) memset(r->identity, 0, sizeof r->identity);
     if (fd >= 0) (void)close(fd);
@@ -100,6 +103,7 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
         if ((revision == id[RESUME_OLD] || revision == id[RESUME_NEW]) &&
             (id[RESUME_REFUSED] == 0 || id[RESUME_REFUSED] == modified_ns(r))) {
             r->cluster_id = id[RESUME_CLUSTER];
+            r->lineage = id[RESUME_LINEAGE];
             r->is_awaited = revision == id[RESUME_AWAITED];
             if (range != id[RESUME_RANGE])
                 cli_warn(r->warnings, USED_ELSEWHERE, r->path, "other keys");
@@ -109,9 +113,9 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
     return status;
 }
 
-static void warn_of_move(const struct resume *r)
+static void warn_of_move(const struct resume *r, uint64_t cluster_id)
 {
-    if (r->identity[RESUME_REFUSED] == 0 && r->identity[RESUME_CLUSTER] != 0)
+    if (cluster_id != 0 && r->identity[RESUME_REFUSED] == 0 && r->identity[RESUME_CLUSTER] != 0)
         cli_warn(r->warnings, USED_ELSEWHERE, r->path, "another cluster");
 }
 
@@ -123,10 +127,12 @@ int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revisio
     if (r->path == NULL || revision <= 0) return CLI_OK;
     const bool moved = id[RESUME_CLUSTER] != cluster.id;
     const uint64_t awaited = revision > cluster.reached ? (uint64_t)revision : 0;
-    if (revision == r->revision && r->is_saved && !moved && awaited == id[RESUME_AWAITED])
-        return CLI_OK;
-    if (moved && cluster.id != 0) warn_of_move(r);
+    const bool same = !moved && awaited == id[RESUME_AWAITED] &&
+                      cluster.lineage == id[RESUME_LINEAGE];
+    if (revision == r->revision && r->is_saved && same) return CLI_OK;
+    if (moved) warn_of_move(r, cluster.id);
     id[RESUME_CLUSTER] = cluster.id;
+    id[RESUME_LINEAGE] = cluster.lineage;
     id[RESUME_AWAITED] = awaited;
     id[RESUME_OLD] = (uint64_t)r->revision;
     id[RESUME_NEW] = (uint64_t)revision;
@@ -144,9 +150,9 @@ int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revisio
 int resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em)
 {
     struct errmsg gap = *em;
-    if (f->gap == FOLLOW_COMPACTED)
+    if (f->gap == FOLLOW_COMPACTED) {
         errmsg_set(&gap, "the revision to resume at has been compacted");
-    if (f->gap == FOLLOW_OTHER_CLUSTER) {
+    } else {
         r->identity[RESUME_REFUSED] = modified_ns(r);
         (void)write_identity(r, em);
     }

@@ -1,5 +1,5 @@
 /* The file of watch --resume-file: one decimal revision, the last one that was handled. Scripts may
- * replace it. Its cluster and range are in FILE.identity. One thread at a time. */
+ * replace it. Its cluster, lineage and range are in FILE.identity. One thread at a time. */
 #ifndef ETCD_CTL_RESUME_H
 #define ETCD_CTL_RESUME_H
 
@@ -13,12 +13,13 @@ enum {
     RESUME_NEW,
     RESUME_REFUSED,
     RESUME_AWAITED,
+    RESUME_LINEAGE,
     RESUME_FIELDS
 };
 
 /* The cluster from which a revision comes. */
 struct resume_cluster {
-    uint64_t id;
+    uint64_t id, lineage;
     int64_t reached; /* the highest revision that it is known to have had */
 };
 
@@ -27,6 +28,7 @@ struct resume {
     struct cli_out *warnings;
     int64_t revision;    /* in the file; 0: none yet */
     uint64_t cluster_id; /* of the revision that was loaded; 0: unknown */
+    uint64_t lineage;    /* likewise */
     bool is_awaited;     /* that cluster had not reached the revision that was loaded */
     /* private */
     uint64_t identity[RESUME_FIELDS];

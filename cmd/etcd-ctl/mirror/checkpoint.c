@@ -4,8 +4,8 @@
  * It is also written before the first copy. A restart then finishes the copy at the same revision,
  * and so sees the deletions that came after it.
  *
- * FILE.lineage has the destination's lineage, in hexadecimal. It is a file of its own because 0.7.0
- * rejects a checkpoint with an unknown member. */
+ * FILE.lineage has the lineages of the source and the destination, in hexadecimal. It is a file of
+ * its own because 0.7.0 rejects a checkpoint with an unknown member. */
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -17,7 +17,7 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 
-enum { FILE_BYTES_MAX = 1024 * 1024 };
+enum { FILE_BYTES_MAX = 1024 * 1024, DIGITS = 16 };
 
 static int encode(const struct mirror *m, struct buf *out)
 {
@@ -46,24 +46,29 @@ static struct lineage_path lineage_path(const struct mirror *m)
     return path;
 }
 
-/* This comes after the checkpoint, which must first record that a copy is due. */
-static int save_lineage(struct mirror *m)
+int mirror_save_lineages(struct mirror *m)
 {
-    char text[sizeof "0123456789abcdef\n"];
-    if (m->dest_lineage == m->saved_lineage) return 0;
-    (void)snprintf(text, sizeof text, "%016" PRIx64 "\n", m->dest_lineage);
+    const struct mirror_lineages *l = &m->lineages;
+    char text[2 * (DIGITS + 1) + 1];
+    if (m->v->checkpoint_file.len == 0 || m->trial != NULL) return 0;
+    if (l->source == m->saved_lineages.source && l->dest == m->saved_lineages.dest) return 0;
+    (void)snprintf(text, sizeof text, "%016" PRIx64 " %016" PRIx64 "\n", l->source, l->dest);
     const int rc = file_write_atomic(os_disk(), lineage_path(m).text, bytes_str(text), 0600, m->em);
-    if (rc == 0) m->saved_lineage = m->dest_lineage;
+    if (rc == 0) m->saved_lineages = *l;
     return rc;
 }
 
-/* A lineage that is absent or damaged stays unknown. */
-static void load_lineage(struct mirror *m, struct buf *text)
+/* A lineage that is absent or damaged stays unknown. A file that has outlasted its checkpoint does
+ * not count, and the next save replaces it. */
+static void load_lineages(struct mirror *m, struct buf *text)
 {
+    struct mirror_lineages *l = &m->saved_lineages;
     buf_reset(text);
-    if (file_read_all(os_disk(), lineage_path(m).text, text, NULL) == 0)
-        (void)text_parse_uint(text_trim(buf_bytes(text)), 16, &m->saved_lineage, NULL);
-    m->dest_lineage = m->saved_lineage;
+    if (file_read_all(os_disk(), lineage_path(m).text, text, NULL) < 0 || text->len <= 2 * DIGITS)
+        return;
+    (void)text_parse_uint(bytes_of(text->data, DIGITS), 16, &l->source, NULL);
+    (void)text_parse_uint(bytes_of(text->data + DIGITS + 1, DIGITS), 16, &l->dest, NULL);
+    if (m->saved > 0) m->lineages = *l;
 }
 
 int mirror_save(struct mirror *m)
@@ -77,7 +82,7 @@ int mirror_save(struct mirror *m)
                                m->em);
     buf_deinit(&text);
     if (rc == 0) m->saved = m->revision;
-    return rc < 0 ? rc : save_lineage(m);
+    return rc < 0 ? rc : mirror_save_lineages(m);
 }
 
 /* The members from CLUSTER on are strings, and identify the mirror. */
@@ -154,7 +159,7 @@ int mirror_load(struct mirror *m)
     int rc = file_read_all(os_disk(), cli_text(m->v->checkpoint_file), &text, &why);
     if (rc < 0 && rc != E_NOENT) *m->em = why;
     if (rc == 0) rc = decode(m, buf_bytes(&text));
-    if (rc == 0) load_lineage(m, &text);
+    load_lineages(m, &text);
     buf_deinit(&text);
     return rc == E_NOENT ? 0 : rc;
 }

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "../change/plan.h"
+#include "../follow/follower.h"
 #include "../keys/call.h"
 #include "../settings/context.h"
 #include "mirror.h"
@@ -109,13 +110,31 @@ static int check_start(const struct mirror *m, int64_t current)
         current + 1);
 }
 
-static int check_checkpoint(const struct mirror *m, int64_t current)
+/* Checks a source to which the checkpoint does not apply. */
+static int check_restored(struct mirror *m, int64_t current)
 {
-    if (m->v->delete_extra || m->saved <= current) return 0;
+    struct errmsg state = {"has another lineage"};
+    const int rc = mirror_check_loss(m, current);
+    if (rc < 0 || m->v->delete_extra) return rc;
+    if (current < m->saved) errmsg_set(&state, "is only at %" PRId64, current);
     return CLI_INVALID(m->em,
-                       "%s is at revision %" PRId64 ", but the source is only at %" PRId64
-                       "; if it was restored, --delete-extra copies it again",
-                       cli_text(m->v->checkpoint_file), m->saved, current);
+                       "%s is at revision %" PRId64
+                       ", but the source %s; if it was restored, --delete-extra copies it again",
+                       cli_text(m->v->checkpoint_file), m->saved, state.text);
+}
+
+/* Checks that the source, at revision `current`, continues the checkpoint, and notes its lineage.
+ * The file keeps the old lineage until a copy begins, so a run that is refused changes nothing for
+ * the next. */
+static int check_source(struct mirror *m, int64_t current)
+{
+    uint64_t lineage = 0;
+    (void)follow_ask_lineage(m->ctl, m->ctl->client, &lineage);
+    const bool restored = current < m->saved || follow_lineage_changed(m->lineages.source, lineage);
+    const int rc = restored ? check_restored(m, current) : 0;
+    if (restored || lineage != 0) m->lineages.source = lineage;
+    /* An unfinished copy may still have keys to delete. */
+    return restored || m->saved <= 1 || m->copying ? rc : mirror_check_history(m, current);
 }
 
 /* --- the phases ------------------------------------------------------------------------------- */
@@ -195,12 +214,7 @@ static int prepare(struct mirror *m, int64_t *current)
     if (rc == 0) rc = check_overlap(m);
     if (rc == 0) rc = check_start(m, *current);
     if (rc == 0) rc = mirror_load(m);
-    if (rc == 0 && *current < m->saved) {
-        rc = mirror_check_loss(m, *current);
-    } else if (rc == 0 && m->saved > 1 && !m->copying) { /* else it may still have keys to delete */
-        rc = mirror_check_history(m, *current);
-    }
-    if (rc == 0) rc = check_checkpoint(m, *current);
+    if (rc == 0) rc = check_source(m, *current);
     return rc == 0 && lacks_all ? start_over_if_lost(m, *current) : rc;
 }
 
@@ -217,6 +231,7 @@ static int run(struct mirror *m)
     int rc = prepare(m, &current);
     if (rc == 0) rc = check_destination(m);
     if (rc == 0) rc = begin(m, current);
+    if (rc == 0) rc = mirror_save_lineages(m);
     if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
     if (rc == 0) return CLI_OK;
     (void)cli_explain(rc, m->em);
@@ -290,8 +305,8 @@ const struct cli_command ctl_make_mirror_command = {
                "30 seconds. With --once, it prints that number at the end.\n\n"
                "Without --checkpoint-file or --rev, every start copies all keys again. Without "
                "--delete-extra, keys that exist only at the destination are kept. If the source "
-               "has gone back behind the mirror, as after a restore or a loss of its data, "
-               "--delete-extra deletes keys only within --max-deletes.\n\n"
+               "was restored, or has lost its data, --delete-extra deletes keys only within "
+               "--max-deletes.\n\n"
                "Examples:\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
                "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"

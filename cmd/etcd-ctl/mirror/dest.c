@@ -1,12 +1,12 @@
 /* What make-mirror must know of its destination: whether that is the source, and whether it has
  * been restored. A cluster ID shows neither. Two clusters have the same ID if they were
  * bootstrapped with the same flags, and a restore keeps it by default. */
+#include "../follow/follower.h"
 #include "../keys/call.h"
 #include "mirror.h"
-#include "os/heap.h"
 #include "os/seed.h"
 
-enum { PROBE_TTL_S = 60, SMALL_RESPONSE_BYTES_MAX = 1024 * 1024 };
+enum { PROBE_TTL_S = 60 };
 
 /* Returns 1 if the source knows a lease that the destination has just granted, 0, or an error. */
 static int is_one_cluster(struct mirror *m)
@@ -72,18 +72,10 @@ int mirror_check_loop(struct mirror *m)
 
 bool mirror_dest_was_restored(struct mirror *m)
 {
-    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    const uint64_t before = m->dest_lineage;
-    struct errmsg ignored = {""};
-    struct arena arena;
-    struct ctl_rpc rpc = {.client = m->dest, .arena = &arena};
+    const uint64_t before = m->lineages.dest;
+    uint64_t now = 0;
     if (m->hides_lineage) return false;
-    request.history = true;
-    arena_init(&arena, &os_heap, SMALL_RESPONSE_BYTES_MAX);
-    const Etcdserverpb__StatusResponse *r = ctl_call(m->ctl, &rpc, &request.base, &ignored);
-    /* A member that has missed a restore reports its old lineage, and has no leader. */
-    if (r != NULL && r->historyid != 0 && r->leader != 0) m->dest_lineage = r->historyid;
-    m->hides_lineage = rpc.rc == E_PERMISSION_DENIED;
-    arena_deinit(&arena);
-    return before != 0 && before != m->dest_lineage;
+    m->hides_lineage = follow_ask_lineage(m->ctl, m->dest, &now) == E_PERMISSION_DENIED;
+    if (now != 0) m->lineages.dest = now;
+    return before != 0 && before != m->lineages.dest; /* a needless copy does no harm */
 }

@@ -4,7 +4,7 @@
  * fall behind the source's compaction, and --once learns when it has seen everything.
  *
  * Older releases of upstream 3.4 and 3.5 answer such a request at once, even before events that are
- * still to come. So --once checks the answer, and otherwise the mirror asks only after silence. */
+ * still to come. So --once checks the answer, and otherwise the mirror ignores theirs. */
 #include <inttypes.h>
 
 #include "../follow/follower.h"
@@ -162,6 +162,7 @@ static int explain_gap(struct mirror *m, const struct follower *source)
             ? "if that is the destination, as after a failover, do not restart this mirror"
             : "if it was restored, --delete-extra copies it again");
     m->source_id = source->cluster_id;
+    m->lineages.source = source->lineage;
     return E_FUTURE_REV;
 }
 
@@ -186,11 +187,12 @@ static int is_unchanged(struct mirror *m, int64_t revision)
     return rc < 0 && rc != E_NOTFOUND ? rc : same;
 }
 
-/* Errors: E_AGAIN the notice has overtaken events. */
+/* Errors: E_AGAIN the notice has overtaken events, or may have. */
 static int take_progress(struct following *f, int64_t revision)
 {
     struct mirror *m = f->m;
     if (revision > f->until) revision = f->until;
+    if (!m->v->once && revision >= f->source.range.next) return E_AGAIN;
     const int rc = m->v->once ? is_unchanged(m, revision) : 1;
     if (rc < 0) return rc;
     if (rc > 0) m->revision = revision;
@@ -222,8 +224,10 @@ static int step(struct following *f)
     } else if (r->header->revision > m->revision) {
         rc = take_progress(f, r->header->revision);
     }
-    if (rc == 0) f->heard_ns = ctl_now_ns();
-    return rc;
+    if (rc < 0) return rc;
+    f->heard_ns = ctl_now_ns();
+    m->lineages.source = f->source.lineage;
+    return mirror_save_lineages(m);
 }
 
 /* A restore raises the revision by default, so the responses to writes do not show it. */
@@ -269,6 +273,7 @@ int mirror_follow(struct mirror *m, int64_t until)
     follow_range(&f.source, key, end, m->revision);
     if (m->saved == 0 && m->revision < m->v->revision) f.source.known = 0; /* --rev may wait */
     f.source.cluster_id = m->source_id;
+    f.source.lineage = m->lineages.source;
     f.source.impatient = m->v->once;
     f.source.watch.connect_timeout_ns = m->timeout_ns;
     f.source.watch.progress_interval_ns = m->v->once ? POLL_NS : TICK_NS;

@@ -23,6 +23,12 @@ struct mirror_trial {
     struct arena keys;
 };
 
+/* 0: not known. */
+struct mirror_lineages {
+    uint64_t source; /* to which the mirror's revision belongs */
+    uint64_t dest;   /* when it was last seen */
+};
+
 struct mirror {
     struct ctl *ctl; /* its client is the source */
     const struct mirror_values *v;
@@ -40,11 +46,10 @@ struct mirror {
      * checkpoint keeps that, since the source's revision may pass the mirror's again. */
     bool source_went_back;
     int64_t saved; /* the revision in the checkpoint file */
-    /* Of the destination, when it was last seen, and as the file beside the checkpoint has it.
-     * 0: not known. */
-    uint64_t dest_lineage, saved_lineage;
-    bool hides_lineage; /* the destination denies its status to this user */
-    bool is_apart;      /* the destination's keys are known not to be among the source's */
+    struct mirror_lineages lineages;
+    struct mirror_lineages saved_lineages; /* in the file beside the checkpoint */
+    bool hides_lineage;                    /* the destination denies its status to this user */
+    bool is_apart; /* the destination's keys are known not to be among the source's */
 
     struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
 
@@ -92,8 +97,8 @@ int mirror_check_loss(struct mirror *m, int64_t current);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
  * error or `m->dest_went_back`.
- * Errors: E_COMPACTED; E_FUTURE_REV the source went back behind `m->revision`, or is
- * another cluster, which `m->source_id` then names; others. */
+ * Errors: E_COMPACTED; E_FUTURE_REV the source was restored, or is another cluster, and
+ * `m->source_id` and `m->lineages` then describe the present one; others. */
 int mirror_follow(struct mirror *m, int64_t until);
 
 /* --- dest.c --- */
@@ -101,16 +106,18 @@ int mirror_follow(struct mirror *m, int64_t until);
 /* Fails with E_INVAL if the mirror would read its own writes. While the destination has no keys,
  * that cannot be told, so call this before each write. It is free once `is_apart` is set. */
 int mirror_check_loop(struct mirror *m);
-/* Updates `dest_lineage`, and returns whether it was another one. A destination that does not tell
- * counts as unchanged. */
+/* Updates `lineages.dest`, and returns whether it was another one. A destination that does not
+ * tell counts as unchanged. */
 bool mirror_dest_was_restored(struct mirror *m);
 
-/* --- checkpoint.c; both do nothing without --checkpoint-file --- */
+/* --- checkpoint.c; all do nothing without --checkpoint-file --- */
 
-/* Sets `revision`, `copying`, `source_went_back`, `saved` and both lineages if the file exists.
+/* Sets `revision`, `copying`, `source_went_back`, `saved` and `lineages` if the file exists.
  * Errors: E_INVAL it is another mirror's, or not a checkpoint. */
 int mirror_load(struct mirror *m);
-/* Replaces the file, durably. */
+/* Replaces the file, durably, and then calls mirror_save_lineages(). */
 int mirror_save(struct mirror *m);
+/* Records `lineages` if they have changed. The checkpoint must already show a copy that is due. */
+int mirror_save_lineages(struct mirror *m);
 
 #endif

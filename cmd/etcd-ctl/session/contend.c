@@ -45,6 +45,7 @@ static bool await_deletion(struct ctl *ctl, struct contender *c, struct bytes pr
     int rc = 0;
     follow_init(&f, ctl);
     f.watch.progress_interval_ns = 0; /* after a compaction, one check is enough */
+    f.watch.tests_progress = false;
     if (predecessor.len > 0) client_watch_add(&f.watch, &other);
     follow_range(&f, c->claim.key, BYTES_EMPTY, revision);
     f.range.deletions_only = true;

@@ -2,7 +2,7 @@
  *
  * --follow opens a watch, compares all keys, and then applies the events after that revision. A
  * broken stream or any other failure makes it start over in this way. Resuming the watch would be
- * cheaper, but nothing reveals that a cluster was restored once it has passed its old revision.
+ * cheaper, but upstream's members do not reveal a restore once they have passed the old revision.
  *
  * Each step is a job of the session, so that a signal cancels it. The command runs between steps,
  * and so no file changes under it. */

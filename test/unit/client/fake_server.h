@@ -174,10 +174,16 @@ static void fake_chat(struct fake *f, struct grpc_call *call, struct fake_call *
     assert_int_equal(grpc_call_send(call, msg), 0);
 }
 
-/* As upstream 3.4.23 can: `created` and a progress notice at revision 9, then an event of 5. */
+/* As upstream 3.4.23 can: `created` and a progress notice at revision 9, then an event of 5. A
+ * progress request always gets revision 9 at once. */
 static void fake_watch(struct fake *f, struct grpc_call *call, struct fake_call *k,
                        struct bytes msg)
 {
+    static const char NOTICE[] = "\x0a\x02\x18\x09\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
+    if (bytes_eq(msg, bytes_of("\x1a", 2))) {
+        assert_int_equal(grpc_call_send(call, bytes_str(NOTICE)), 0);
+        return;
+    }
     assert_int_equal(grpc_call_send(call, bytes_str("\x0a\x02\x18\x09\x18\x01")), 0);
     assert_int_equal(grpc_call_send(call, bytes_str("\x0a\x02\x18\x09")), 0);
     assert_int_equal(grpc_call_send(call, bytes_str("\x0a\x02\x18\x09\x5a\x04\x12\x02\x18\x05")),

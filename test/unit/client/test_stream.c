@@ -208,6 +208,24 @@ static void a_slow_caller_causes_no_progress_request(void **state)
     fake_stop(f);
 }
 
+static void a_notice_of_a_hasty_server_moves_no_watcher(void **state)
+{
+    struct fake *f = fake_start("127.0.0.1:0");
+    struct kit *k = kit_of(f->address);
+    struct client_watcher watcher = {.key = bytes_str("k"), .next = 5};
+    struct client_watch watch;
+    client_watch_init(&watch, k->c);
+    client_watch_add(&watch, &watcher);
+    watch.tests_progress = watch.wants_progress = true;
+    do {
+        assert_int_equal(client_watch_next(&watch, 0, &k->st), 0);
+    } while (watch.response->watch_id != -1);
+    assert_int_equal(watcher.next, 6);
+    client_watch_deinit(&watch);
+    kit_free(k);
+    fake_stop(f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -222,6 +240,7 @@ int main(void)
         cmocka_unit_test(without_a_server_none_opens),
         cmocka_unit_test(a_watch_continues_after_its_last_event),
         cmocka_unit_test(a_slow_caller_causes_no_progress_request),
+        cmocka_unit_test(a_notice_of_a_hasty_server_moves_no_watcher),
     };
     return cmocka_run_group_tests_name("client streams", tests, NULL, NULL);
 }

@@ -15,9 +15,9 @@ from tool_runs import Background, member, pairs, put, refused, run, values
 class Pair:
     """A source and a destination."""
 
-    def __init__(self, folder, *dest_flags, program=None):
+    def __init__(self, folder, *dest_flags, program=None, source_flags=()):
         program = program and upstream(program)
-        self.source = member(folder, "source", program=program)
+        self.source = member(folder, "source", *source_flags, program=program)
         self.dest = member(folder, "dest", *dest_flags, program=program)
         self.file = f"{folder}/checkpoint"
         self.checkpoint = f"--checkpoint-file={self.file}"
@@ -76,7 +76,9 @@ def once_writes_only_what_differs(folder, program=None):
 
 
 def a_checkpoint_resumes(folder, program=None):
-    p = Pair(folder, program=program)
+    """Of upstream 3.4's progress notices, only the periodic ones can be trusted."""
+    notices = ["--experimental-watch-progress-notify-interval=200ms"] * (program == "ETCD_34")
+    p = Pair(folder, program=program, source_flags=notices)
     flags = ("--prefix=p/", p.checkpoint)
     fill(p.source, {b"p/a": "1", b"p/b": "2", b"p/c": "3"})
     mirror = Background(*p.command(*flags))

@@ -11,7 +11,9 @@ from cluster import QUICK_ELECTIONS, Cluster, upstream
 from deliver import fill
 from disks import revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
-from hazards_read import Following, another_cluster, await_watchers, ctl, started
+from hazards_read import (Following, another_cluster, await_watchers, ctl, responses_of,
+                          restore_and_catch_up, saved_in, start_with_a_new_lineage, started,
+                          with_a_backup)
 
 
 def a_script_may_replace_the_resume_file(folder):
@@ -128,6 +130,67 @@ def delete_extra_follows_into_another_cluster(folder):
     f.await_source()
 
 
+def delete_extra_follows_a_restore_within_its_limit(folder):
+    f = with_a_backup(folder, "mirror")
+    f.command.kill()
+    restore_and_catch_up(f)
+    f.start("--delete-extra")
+    expect(f.result().returncode, 9)
+    f.start("--delete-extra", "--max-deletes=2")
+    f.await_source()
+    f.command.kill()
+    f.start()
+    f.source.ctl("put", "p/d", "new")
+    f.await_source()
+
+
+def a_script_may_start_over_after_a_restore(folder):
+    f = with_a_backup(folder, "watch")
+    with f.away():
+        restore_and_catch_up(f)
+    expect(f.result().returncode, 8)
+    f.position.write_text(f.position.read_text())
+    os.utime(f.position, (1, 1))
+    f.start()
+    f.source.ctl("put", "p/later", "new")
+    f.await_source()
+
+
+def the_lineage_after_a_shorter_identity_does_not_count(folder):
+    """0.7.0 overwrites only the first five numbers, and may have done so after a restore."""
+    f = with_a_backup(folder, "watch")
+    f.command.kill()
+    restore_and_catch_up(f)
+    identity = Path(f"{f.position}.identity")
+    numbers = identity.read_text().split()
+    identity.write_text(f"{' '.join(numbers[:5])}\n{' '.join(numbers[5:])}\n")
+    f.start()
+    f.source.ctl("put", "p/later", "new")
+    f.await_source()
+
+
+def an_inherited_lineage_is_no_restore(folder, column):
+    """A member that comes back from upstream may lack the file of its lineage."""
+    f = with_a_backup(folder, column)
+    with f.away():
+        f.source.stop()
+        Path(f.source.data, "member/history").unlink()
+        start_with_a_new_lineage(f.source)
+        f.source.ctl("put", "p/c", "new")
+    f.await_source()
+
+
+def an_early_notice_moves_no_position(folder, column):
+    """Upstream 3.4.23 responds to a progress request even if events are still to come."""
+    f = Following(folder, column, Member(folder, program=upstream("ETCD_34")).start())
+    f.source.ctl("put", "other", "v")
+    before = responses_of(f.source, "Watch")
+    until(lambda: responses_of(f.source, "Watch") >= before + 2, "two notices", pause_s=0.2)
+    expect(saved_in(f.position), f.reached)
+    f.source.ctl("put", "p/c", "new")
+    f.await_source()
+
+
 def elect_follows_into_another_cluster(folder):
     f = Following(folder, "elect")
     other = another_cluster(folder, 5)
@@ -174,10 +237,18 @@ def try_ends_without_a_majority(folder):
 def add(tap):
     for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
+                 delete_extra_follows_a_restore_within_its_limit,
+                 a_script_may_start_over_after_a_restore,
+                 the_lineage_after_a_shorter_identity_does_not_count,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
                  a_killed_lock_ends_its_command_and_all_that_it_has_started,
                  a_lock_that_ends_normally_leaves_only_what_its_command_left):
         tap.case("following: " + case.__name__.replace("_", " "), case)
+    for column in ("watch", "mirror"):
+        tap.case(f"following: {column}: an inherited lineage is no restore",
+                 an_inherited_lineage_is_no_restore, column)
+        tap.long_case(f"following: {column}: an early notice moves no position",
+                      an_early_notice_moves_no_position, column)
     tap.long_case("following: a large export streams", a_large_export_streams)
     command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]
     for name, words in (("lock", ["lock", "l", "--ttl=3600"]), ("lock with a command", command),

@@ -155,6 +155,12 @@ def saved_in(path):
     return found["revision"] if isinstance(found, dict) else found
 
 
+def responses_of(member, method):
+    name = f'grpc_server_msg_sent_total{{grpc_method="{method}"'
+    lines = member.http("/metrics")[2].splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+
+
 def await_watchers(member, count):
     until(lambda: f"mvcc_watcher_total {count}\n" in member.http("/metrics")[2],
           f"{count} watcher(s)")
@@ -234,7 +240,7 @@ def another_cluster(folder, writes):
 
 
 def connection_is_lost(folder, column):
-    """For all that follow, as are the next four. This one leaves no gap."""
+    """For all that follow, as are the next five. This one leaves no gap."""
     f = Following(folder, column)
     with f.away():
         f.source.ctl("del", "p/a")
@@ -262,6 +268,53 @@ def source_is_restored(folder, column):
         copy_tree(f"{folder}/backup", source.data)
         source.start().ctl("put", "p/goal", "new")
     return f.outcome("restore")
+
+
+def start_with_a_new_lineage(m):
+    m.start()
+    until(lambda: "recorded the cluster's lineage" in m.log(), "the lineage")
+
+
+def with_a_backup(folder, column):
+    source = started(folder, "source")
+    source.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
+    before = responses_of(source, "Status")
+    f = Following(folder, column, source)
+    if column == "wait":  # which shows no progress of its own
+        until(lambda: responses_of(source, "Status") > before, "the query of the lineage")
+        f.await_source()
+    return f
+
+
+def restore_and_catch_up(f):
+    """The source keeps its ID, and passes the position with changes that lie before that."""
+    m, url = f.source, f"http://127.0.0.1:{f.source.peer_port}"
+    m.kill()
+    shutil.rmtree(m.data)
+    subprocess.run(["etcd-utl", "snapshot", "restore", f"{f.folder}/backups", "--bump-revision=0",
+                    f"--data-dir={m.data}", f"--name={m.name}", f"--initial-cluster={m.name}={url}",
+                    f"--initial-advertise-peer-urls={url}"], capture_output=True, check=True)
+    start_with_a_new_lineage(m)
+    for key in ("p/goal", "p/c", "other"):
+        m.ctl("put", key, "new")
+
+
+def restore_has_caught_up(folder, column):
+    f = with_a_backup(folder, column)
+    with f.away():
+        restore_and_catch_up(f)
+    return f.outcome("another lineage")
+
+
+def restore_precedes_a_run(folder, column):
+    """As above, for those that keep a position or files. A second try fares no better."""
+    f = with_a_backup(folder, column)
+    f.command.kill()
+    restore_and_catch_up(f)
+    for _ in range(1 if column == "follow" else 2):
+        f.start()
+        done = f.outcome("another lineage")
+    return done
 
 
 def source_has_lost_all(folder, column):
@@ -581,9 +634,9 @@ def reader_shares_tmpdir(folder, column):
 
 HAZARDS = (source_fails_midway, source_is_down, other_format_fails, key_is_refused,
            no_temporary_space, values_look_like_code, connection_is_lost, history_is_compacted,
-           source_is_restored, source_has_lost_all, cluster_is_replaced, other_cluster_is_empty,
-           source_is_the_copy, plain_copy_is_source, resumes_elsewhere, destination_is_lost,
-           copy_is_lost_meanwhile, first_copy_is_lost, events_come_late, reader_is_a_pipe,
-           identity_is_anothers, sigchld_is_ignored, revision_repeats_a_key, reader_is_slow,
-           slow_reader_leaves, command_is_slow,
+           source_is_restored, restore_has_caught_up, restore_precedes_a_run, source_has_lost_all,
+           cluster_is_replaced, other_cluster_is_empty, source_is_the_copy, plain_copy_is_source,
+           resumes_elsewhere, destination_is_lost, copy_is_lost_meanwhile, first_copy_is_lost,
+           events_come_late, reader_is_a_pipe, identity_is_anothers, sigchld_is_ignored,
+           revision_repeats_a_key, reader_is_slow, slow_reader_leaves, command_is_slow,
            reader_reopens_a_fifo, command_reads_revision, reader_shares_tmpdir)
