@@ -67,6 +67,8 @@ public class OnJetcd {
         }
     }
 
+    // The library also resumes renewals by itself, 500 ms after an error. A keepAlive() at that moment
+    // races with it, and can leave the client without a stream for good.
     static void hold() throws Exception {
         long lease = result(client.getLeaseClient().grant(TTL_S)).getID();
         var option = PutOption.builder().withLeaseId(lease).build();
@@ -75,12 +77,14 @@ public class OnJetcd {
             var end = new CompletableFuture<Throwable>();
             var observer = Observers.<LeaseKeepAliveResponse>builder()
                     .onNext(response -> say("renewed " + lease))
-                    .onError(end::complete)
+                    .onError(error -> {
+                        if (error instanceof EtcdException e && e.getErrorCode() == ErrorCode.NOT_FOUND) end.complete(error);
+                        else say("error in a renewal: " + error);
+                    })
                     .onCompleted(() -> end.complete(null));
             try (var renewals = client.getLeaseClient().keepAlive(lease, observer.build())) {
-                Throwable error = end.get();
-                say("error in a renewal: " + error);
-                if (error instanceof EtcdException e && e.getErrorCode() == ErrorCode.NOT_FOUND) break;
+                if (end.get() != null) break;
+                say("error in a renewal: no response in time");
             }
             Thread.sleep(500);
         }
