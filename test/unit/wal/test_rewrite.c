@@ -210,7 +210,8 @@ static void save_snapshot(struct world *w, struct wal *log, struct bytes data)
     arena_deinit(&arena);
 }
 
-/* A sole member saves its entries first; the commit index follows in a batch of its own. */
+/* A sole member saves its entries first; the commit index follows in a batch of its own. A snapshot
+ * may come between the two. */
 static void save_all(struct world *w, struct wal *log, struct wal_reader *r)
 {
     struct errmsg em = {0};
@@ -225,11 +226,11 @@ static void save_all(struct world *w, struct wal *log, struct wal_reader *r)
         bool head = seq > 0 && is_head(&v, place++);
         if (head) continue;
         if (v.type == WAL_ENTRY) take_entry(w, &b, v.data);
+        if (v.type != WAL_ENTRY && b.count > 0) save(log, &b, NULL);
         if (v.type == WAL_SNAPSHOT) save_snapshot(w, log, v.data);
         if (v.type == WAL_STATE) {
             assert_int_equal(pb_hard_state_decode(v.data, &s), 0);
             struct raft_hard_state hs = {s.term, s.vote, s.commit};
-            if (b.count > 0) save(log, &b, NULL);
             save(log, &b, &hs);
         }
         assert_true(wal_segment_seq(log) >= seq);
