@@ -30,7 +30,10 @@ SETUP = {
                       "ss -K state established sport = :20001 & }",
     "TestLeaseRevoke_ClientSwitchToOtherMember": KEEP_WRITING,
     "TestLeaseRevoke_IgnoreOldLeader": KEEP_WRITING,
-    "TestRecoverSnapshotBackend": "export ETCD_RAFT_READ_TIMEOUT=1m",
+    # The test silences only streams that exist by the first election. Its proxy leaks a connection
+    # to a member that does not listen yet, and that dial hangs until Go's collector closes it.
+    "TestRecoverSnapshotBackend": "export ETCD_RAFT_READ_TIMEOUT=1m GOGC=1 "
+                                  "ETCD_INITIAL_ELECTION_TICK_ADVANCE=false",
 }
 
 
