@@ -15,7 +15,8 @@ enum {
     NS_PER_MS = 1000000
 };
 
-_Static_assert((KEPT_S + SLACK_S) / NOTE_S + 1 < MAINTENANCE_QUOTA_NOTES, "the ring reaches back");
+/* The wait for a burst adds at most one note a minute. */
+_Static_assert((KEPT_S + SLACK_S) / NOTE_S + 3 < MAINTENANCE_QUOTA_NOTES, "the ring reaches back");
 
 static int64_t scaled_ns(const struct maintenance_quota *q, int64_t seconds)
 {
@@ -48,14 +49,19 @@ static const struct maintenance_quota_note *note_before(const struct maintenance
     return &q->notes[(q->note_count - 1 - back) % MAINTENANCE_QUOTA_NOTES];
 }
 
+static void add_note(struct maintenance_quota *q, const struct maintenance_quota_facts *f)
+{
+    q->notes[q->note_count++ % MAINTENANCE_QUOTA_NOTES] =
+        (struct maintenance_quota_note){.at_ns = f->now_ns, .revision = f->revision};
+}
+
 /* A member that lags notes each revision late, and so keeps more than it must. */
 static void note_revision(struct maintenance_quota *q, const struct maintenance_quota_facts *f)
 {
     /* The notes of a store with higher revisions say nothing about the one that replaces it. */
     if (q->note_count > 0 && f->revision < note_before(q, 0)->revision) q->note_count = 0;
     if (q->note_count > 0 && f->now_ns - note_before(q, 0)->at_ns < scaled_ns(q, NOTE_S)) return;
-    q->notes[q->note_count++ % MAINTENANCE_QUOTA_NOTES] =
-        (struct maintenance_quota_note){.at_ns = f->now_ns, .revision = f->revision};
+    add_note(q, f);
 }
 
 /* Returns the newest revision that is known to have existed at `at_ns`, or 0. */
@@ -120,6 +126,7 @@ static struct maintenance_quota_action decide(struct maintenance_quota *q,
     }
     /* Compacting the first seconds of a burst would free little, and then cost a minute's pause. */
     q->wait_ns = f->now_ns + q->opts.kept_ns;
+    add_note(q, f); /* the last one may be from the burst's beginning */
     return old > 0 ? exhaust(q) : nothing;
 }
 

@@ -156,6 +156,19 @@ static void a_burst_is_halved_when_that_half_is_a_minute_old(void **state)
     expect_compaction(&m, MINUTE_S - 6, 501);
 }
 
+static void a_burst_between_two_notes_is_halved_too(void **state)
+{
+    struct member m = filled_member(1, 0, HOUR_S);
+    m.f.store_in_use--;
+    m.f.revision = 10;
+    expect_nothing(&m, 1);
+    m.f.store_in_use++;
+    m.f.revision = 100;
+    m.f.now_ns -= SECOND / 2;
+    expect_nothing(&m, 1);
+    expect_compaction(&m, MINUTE_S - 1, 50);
+}
+
 static void with_only_the_last_minute_left_it_reports_once_and_pauses(void **state)
 {
     struct member m = filled_member(0, 10, 89);
@@ -282,6 +295,7 @@ int main(void)
         cmocka_unit_test(ninety_seconds_of_history_are_trimmed_whenever_they_fill_the_store),
         cmocka_unit_test(a_relief_of_two_seconds_does_not_count),
         cmocka_unit_test(a_burst_is_halved_when_that_half_is_a_minute_old),
+        cmocka_unit_test(a_burst_between_two_notes_is_halved_too),
         cmocka_unit_test(with_only_the_last_minute_left_it_reports_once_and_pauses),
         cmocka_unit_test(a_short_relief_ends_neither_the_pause_nor_the_report),
         cmocka_unit_test(it_then_halves_once_and_afterwards_leaves_only_the_last_minute),
