@@ -131,8 +131,6 @@ def a_restore_ends_the_streams_that_were_ahead_of_it(folder):
 
 
 def a_restore_ends_the_streams_that_it_has_passed(folder):
-    if SETTINGS["member"]:
-        return  # upstream's members have no lineage
     m, proxy, direct, _ = setup(folder)
     await_lineage(m)
     with rolled_back(m, proxy, puts=2):
