@@ -134,6 +134,7 @@ def a_cut_stream_leaves_the_old_store(folder: str) -> None:
     until(lambda: os.path.exists(partial) and os.path.getsize(partial) > 0, "a part of the store")
     for member in cluster.others(behind):
         member.kill()
+    cluster.network.reset(behind)  # the kernel's buffers can hold the whole rest
     cluster.heal()
     until(lambda: not os.path.exists(partial), "the part is deleted")
     expect_old_store(behind)
