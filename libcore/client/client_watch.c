@@ -107,6 +107,7 @@ static int subscribe(struct client_watch *w, struct client_status *st)
     bool fresh = w->stream == NULL;
     int rc = fresh ? client_stream_open(w->client, &request, false, &w->stream, st) : 0;
     if (fresh) w->opened_ns = client__now(w->client);
+    w->stream_count += fresh;
     if (fresh && rc == 0) rc = test_progress(w);
     for (struct client_watcher *t = after(w, NULL); t != NULL && rc == 0; t = after(w, t)) {
         if (fresh) t->sent = t->created = false;

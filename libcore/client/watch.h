@@ -32,6 +32,7 @@ struct client_watch {
     /* The result of client_watch_next(), valid until the next call: */
     struct client_watcher *watcher;
     const Etcdserverpb__WatchResponse *response; /* with a header */
+    uint64_t stream_count;                       /* opened so far */
     /* private */
     struct client_stream *stream;
     struct client_retry retry;

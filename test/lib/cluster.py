@@ -167,11 +167,6 @@ class ClusterMember(harness.Member):
     def refuses_json(self):
         return self.http_status("/v3/kv/range", "POST") in (503, None)
 
-    def metric(self, series):
-        """Returns the sum of the samples of /metrics whose line starts with `series`."""
-        lines = self.http("/metrics")[2].splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith(series))
-
     def ticks(self):
         """Returns how many heartbeat intervals raft has counted; all its timers run by them."""
         return self.metric("etcd_server_tick_late_seconds_count")

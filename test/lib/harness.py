@@ -395,6 +395,11 @@ class Member:
         except urllib.error.HTTPError as error:
             return error.code, dict(error.headers), error.read().decode()
 
+    def metric(self, series):
+        """Returns the sum of the samples of /metrics whose line starts with `series`."""
+        lines = self.http("/metrics")[2].splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(series))
+
 
 def unpack_golden(folder, *parts):
     """Unpacks a golden data.tar.xz to FOLDER/data; gives its expected.json."""

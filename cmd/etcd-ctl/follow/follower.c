@@ -57,19 +57,21 @@ static int read_at(struct follower *f, int64_t *revision)
     return rpc.rc == E_FUTURE_REV || rpc.rc == E_INTR || rpc.rc == E_DEADLINE_EXCEEDED ? rpc.rc : 0;
 }
 
-int follow_ask_lineage(struct ctl *ctl, struct client *client, uint64_t *lineage)
+int follow_ask_lineage(struct ctl *ctl, struct ctl_rpc rpc, uint64_t *lineage)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     struct errmsg ignored = {""};
     struct arena arena;
-    struct ctl_rpc rpc = {.client = client, .arena = &arena};
+    rpc.arena = &arena;
     request.history = true;
     arena_init(&arena, &os_heap, STATUS_BYTES_MAX);
     const Etcdserverpb__StatusResponse *r = ctl_call(ctl, &rpc, &request.base, &ignored);
     /* A member that has missed a restore reports its old lineage, and has no leader. */
-    *lineage = r != NULL && r->leader != 0 ? r->historyid : 0;
+    const bool is_open = r != NULL ? r->leader == 0
+                                   : rpc.rc == E_DEADLINE_EXCEEDED || rpc.code == GRPC_UNAVAILABLE;
+    *lineage = r != NULL && !is_open ? r->historyid : 0;
     arena_deinit(&arena);
-    return rpc.rc;
+    return is_open ? E_AGAIN : rpc.rc;
 }
 
 /* A cluster gets the inherited lineage when it comes back from upstream without its own. */
@@ -79,20 +81,22 @@ bool follow_lineage_changed(uint64_t before, uint64_t now)
 }
 
 /* Asks the member of a new stream for the lineage. While there is none, it asks again at later
- * responses, ever more rarely. Leaves `*lineage` alone if no query is due. Errors: E_INTR. */
+ * responses, ever more rarely. Leaves `*lineage` alone if no query is due.
+ * Errors: E_INTR; E_AGAIN the follower has a lineage, and cannot compare it yet. */
 static int read_lineage(struct follower *f, uint64_t *lineage)
 {
-    if (f->response->created) {
+    if (f->lineage_stream != f->watch.stream_count) {
+        f->lineage_stream = f->watch.stream_count;
         f->lineage_due_ns = 0;
         backoff_reset(&f->lineage_pause);
     }
     if (f->wary || ctl_now_ns() < f->lineage_due_ns) return 0;
     client_watch_prefer_endpoint(&f->watch);
-    const int rc = follow_ask_lineage(f->ctl, f->ctl->client, lineage);
+    const int rc = follow_ask_lineage(f->ctl, (struct ctl_rpc){.client = NULL}, lineage);
     f->lineage_due_ns = *lineage != 0 || rc == E_PERMISSION_DENIED
                             ? SESSION_NEVER
                             : ctl_now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;
-    return rc == E_INTR ? rc : 0;
+    return rc == E_INTR || (rc == E_AGAIN && f->lineage != 0 && f->gap == FOLLOW_NO_GAP) ? rc : 0;
 }
 
 /* Sets `gap` if the header of the response does not continue the history up to `position`. */
@@ -133,6 +137,15 @@ static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
     return rc;
 }
 
+/* Takes back the response. The next stream brings it again, and with it another query. */
+static int try_again(struct follower *f, int64_t position)
+{
+    f->watch.watcher->next = position + 1;
+    follow_deinit(f);
+    thread_pause(GAP_PAUSE_NS);
+    return E_AGAIN;
+}
+
 /* Takes back the response, and moves the watchers that are beyond the cluster to its present. */
 static int cross_gap(struct follower *f, int64_t position)
 {
@@ -155,6 +168,7 @@ static int take_response(struct follower *f, struct errmsg *em)
     const Etcdserverpb__WatchResponse *r = f->response;
     const int64_t next = r->n_events > 0 ? r->events[0]->kv->mod_revision : f->watch.watcher->next;
     int rc = find_gap(f, next - 1, em);
+    if (rc == E_AGAIN) return try_again(f, next - 1);
     f->has_started = true;
     if (r->header->cluster_id != 0) f->cluster_id = r->header->cluster_id;
     if (f->gap != FOLLOW_NO_GAP) {
@@ -176,11 +190,11 @@ int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em)
         uint64_t wait_ns = until_ns > now_ns ? until_ns - now_ns : 1;
         if (wait_ns > PROGRESS_INTERVAL_NS) wait_ns = PROGRESS_INTERVAL_NS;
         rc = client_watch_next(&f->watch, until_ns == SESSION_NEVER ? 0 : wait_ns, &f->status);
+        f->gap = FOLLOW_NO_GAP;
+        f->response = rc == 0 ? f->watch.response : NULL;
+        if (rc == 0)
+            rc = f->response->canceled ? client_status_error(&f->status) : take_response(f, em);
     } while (rc == E_AGAIN && ctl_now_ns() < until_ns);
-    f->gap = FOLLOW_NO_GAP;
-    f->response = rc == 0 ? f->watch.response : NULL;
-    if (rc == 0)
-        rc = f->response->canceled ? client_status_error(&f->status) : take_response(f, em);
     if (rc < 0 && rc != E_AGAIN && f->gap == FOLLOW_NO_GAP)
         (void)ctl_fail(f->ctl, rc, &f->status, em);
     if (rc == E_COMPACTED) f->gap = FOLLOW_COMPACTED;

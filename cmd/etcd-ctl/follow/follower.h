@@ -37,6 +37,7 @@ struct follower {
     enum follow_gap gap;
     /* private */
     bool has_started;
+    uint64_t lineage_stream; /* the `stream_count` at the last query */
     uint64_t lineage_due_ns; /* of the next query */
     struct backoff lineage_pause;
 };
@@ -57,9 +58,10 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
  *         `gap`. All have their text in `em`. */
 int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em);
 
-/* Asks a member of `client` for its cluster's lineage. Sets `*lineage`, to 0 if the member does not
- * tell. Returns 0 or the error of the call, which it does not report. */
-int follow_ask_lineage(struct ctl *ctl, struct client *client, uint64_t *lineage);
+/* Asks a member for its cluster's lineage, by a call like `rpc`. Sets `*lineage`, to 0 if the
+ * member does not tell. Returns 0 or an error, which it does not report.
+ * Errors: E_AGAIN the member has no leader or has not responded; those of a refused call. */
+int follow_ask_lineage(struct ctl *ctl, struct ctl_rpc rpc, uint64_t *lineage);
 
 /* Returns whether a cluster that had the lineage `before` must have been restored or bootstrapped
  * again, if it has `now`. */

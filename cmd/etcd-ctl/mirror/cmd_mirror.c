@@ -7,6 +7,8 @@
 #include "../settings/context.h"
 #include "mirror.h"
 
+#define LINEAGE_PAUSE_NS (100 * UINT64_C(1000000))
+
 /* As upstream, --rev 1 copies everything. */
 static bool only_follows(const struct mirror_values *v)
 {
@@ -123,15 +125,34 @@ static int check_restored(struct mirror *m, int64_t current)
                        cli_text(m->v->checkpoint_file), m->saved, state.text);
 }
 
+/* A checkpoint that has a lineage needs a response, unless the user may not ask. */
+static int ask_source(struct mirror *m, uint64_t *lineage)
+{
+    const struct ctl_rpc rpc = {.needs_leader = true};
+    const uint64_t began_ns = ctl_now_ns();
+    int rc = follow_ask_lineage(m->ctl, rpc, lineage);
+    if (m->lineages.source == 0) return 0;
+    while (rc == E_AGAIN && (m->timeout_ns == 0 || ctl_now_ns() - began_ns < m->timeout_ns)) {
+        thread_pause(LINEAGE_PAUSE_NS);
+        rc = follow_ask_lineage(m->ctl, rpc, lineage);
+    }
+    if (rc == 0 || rc == E_PERMISSION_DENIED) return 0;
+    if (rc == E_AGAIN) rc = E_DEADLINE_EXCEEDED;
+    (void)ctl_fail_as(m->ctl, CLI_ERROR, rc, m->em);
+    errmsg_prefix(m->em, "cannot learn whether the source was restored");
+    return rc;
+}
+
 /* Checks that the source, at revision `current`, continues the checkpoint, and notes its lineage.
  * The file keeps the old lineage until a copy begins, so a run that is refused changes nothing for
  * the next. */
 static int check_source(struct mirror *m, int64_t current)
 {
     uint64_t lineage = 0;
-    (void)follow_ask_lineage(m->ctl, m->ctl->client, &lineage);
+    int rc = ask_source(m, &lineage);
+    if (rc < 0) return rc;
     const bool restored = current < m->saved || follow_lineage_changed(m->lineages.source, lineage);
-    const int rc = restored ? check_restored(m, current) : 0;
+    rc = restored ? check_restored(m, current) : 0;
     if (restored || lineage != 0) m->lineages.source = lineage;
     /* An unfinished copy may still have keys to delete. */
     return restored || m->saved <= 1 || m->copying ? rc : mirror_check_history(m, current);

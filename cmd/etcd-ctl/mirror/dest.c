@@ -75,7 +75,8 @@ bool mirror_dest_was_restored(struct mirror *m)
     const uint64_t before = m->lineages.dest;
     uint64_t now = 0;
     if (m->hides_lineage) return false;
-    m->hides_lineage = follow_ask_lineage(m->ctl, m->dest, &now) == E_PERMISSION_DENIED;
+    const int rc = follow_ask_lineage(m->ctl, (struct ctl_rpc){.client = m->dest}, &now);
+    m->hides_lineage = rc == E_PERMISSION_DENIED;
     if (now != 0) m->lineages.dest = now;
     return before != 0 && before != m->lineages.dest; /* a needless copy does no harm */
 }

@@ -401,3 +401,4 @@ LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_lea
         progress_that_overtakes_events_loses_none,
         a_member_that_lags_is_not_taken_for_a_restored_one,
         a_restore_ends_the_streams_that_were_not_read]
+NEED_OUR_MEMBERS = [a_restore_ends_the_streams_that_it_has_passed]  # upstream's have no lineage

@@ -83,10 +83,14 @@ def a_cut_export_deletes_nothing(folder, importer):
 
 # --- durability -----------------------------------------------------------------------------------
 
-def traced(folder, command, *options):
-    """Returns the exit code, and the calls that change, close or sync files as (name, paths)."""
+def needs_strace():
     if subprocess.run(["strace", "true"], capture_output=True, check=False).returncode != 0:
         raise Skip("strace may not trace here")
+
+
+def traced(folder, command, *options):
+    """Returns the exit code, and the calls that change, close or sync files as (name, paths)."""
+    needs_strace()
     calls = "trace=/^(fsync|fdatasync|syncfs|close|renameat2?|mkdir(at)?|unlinkat)$"
     done = subprocess.run(["strace", "-fyz", "-o", "trace", "-e", calls, *options, *command],
                           cwd=folder, capture_output=True, check=False)

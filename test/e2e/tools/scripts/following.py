@@ -8,12 +8,16 @@ from pathlib import Path
 
 from background import Background
 from cluster import QUICK_ELECTIONS, Cluster, upstream
-from deliver import fill
+from deliver import fill, needs_strace
 from disks import revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from hazards_read import (Following, another_cluster, await_watchers, ctl, responses_of,
                           restore_and_catch_up, saved_in, start_with_a_new_lineage, started,
                           with_a_backup)
+
+LINEAGE_QUERY = bytes.fromhex("0000000003 d07d01")  # gRPC's message with StatusRequest.history
+MALFORMED_QUERY = LINEAGE_QUERY[:-1] + b"\x80"
+FRAME_HEADER_BYTES = 9
 
 
 def a_script_may_replace_the_resume_file(folder):
@@ -92,6 +96,16 @@ def a_killed_lock_ends_its_command_and_all_that_it_has_started(folder):
     until(lambda: not any(map(runs, started_by_it)), "the end of all processes")
 
 
+def a_lock_that_is_killed_at_once_ends_its_command(folder):
+    """The lock is held up after each start of a process, so it cannot name it to the warden."""
+    needs_strace()
+    held = ["strace", "-o/dev/null", "--inject=/^(clone|vfork):delay_exit=300ms"]
+    pid = ctl(Member(folder).start().endpoint, "lock", "l", "--", "sh", "-c",
+              "echo $$; kill -9 $PPID; exec sleep 600 >&- 2>&-", under=held).stdout.strip()
+    expect(pid.isdigit(), True, pid)
+    until(lambda: not runs(pid), "the end of the command")
+
+
 def a_lock_that_ends_normally_leaves_only_what_its_command_left(folder):
     script = ("trap 'echo passed on' USR1; trap exit USR2; sleep 600 & echo $! >left; echo started;"
               "wait; wait")
@@ -142,6 +156,37 @@ def delete_extra_follows_a_restore_within_its_limit(folder):
     f.start()
     f.source.ctl("put", "p/d", "new")
     f.await_source()
+
+
+def delete_extra_needs_the_lineage(folder):
+    f = with_a_backup(folder, "mirror")
+    f.command.kill()
+    restore_and_catch_up(f)
+    before = revision(f.dest)
+    f.relay.on_request = lambda data: data.replace(LINEAGE_QUERY, MALFORMED_QUERY)
+    f.start("--delete-extra", "--once")
+    done = f.result()
+    expect((done.returncode, revision(f.dest)), (1, before), done.stderr)
+    expect_in("cannot learn whether the source was restored", done.stderr)
+
+
+def a_watch_waits_for_the_lineage(folder):
+    f, lost = with_a_backup(folder, "watch"), []
+
+    def lose_a_query(data):
+        if LINEAGE_QUERY not in data or lost:
+            return data
+        lost.append(data)
+        before, _, after = data.partition(LINEAGE_QUERY)
+        return before[:-FRAME_HEADER_BYTES] + after
+
+    f.command.kill()
+    restore_and_catch_up(f)
+    f.source.ctl("put", "p/late", "new")
+    f.relay.on_request = lose_a_query
+    f.start("--command-timeout=300ms")
+    f.outcome("another lineage")
+    expect((len(lost), "p/late" in f.command.output()), (1, False))
 
 
 def a_script_may_start_over_after_a_restore(folder):
@@ -238,10 +283,12 @@ def add(tap):
     for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
+                 delete_extra_needs_the_lineage, a_watch_waits_for_the_lineage,
                  a_script_may_start_over_after_a_restore,
                  the_lineage_after_a_shorter_identity_does_not_count,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
                  a_killed_lock_ends_its_command_and_all_that_it_has_started,
+                 a_lock_that_is_killed_at_once_ends_its_command,
                  a_lock_that_ends_normally_leaves_only_what_its_command_left):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     for column in ("watch", "mirror"):

@@ -156,9 +156,7 @@ def saved_in(path):
 
 
 def responses_of(member, method):
-    name = f'grpc_server_msg_sent_total{{grpc_method="{method}"'
-    lines = member.http("/metrics")[2].splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+    return member.metric(f'grpc_server_msg_sent_total{{grpc_method="{method}"')
 
 
 def await_watchers(member, count):
