@@ -27,7 +27,7 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
     const struct bytes revision = ctl_format(s->ctl, "ETCD_LOCK_REV=%" PRId64, c->revision);
     const struct bytes key = ctl_format(s->ctl, "ETCD_LOCK_KEY=%s", cli_text(c->claim.key));
     if (revision.len == 0 || key.len == 0) return cli_fail_rc(em, E_NOMEM);
-    char *const variables[] = {(char *)pb_binary(revision).data, (char *)pb_binary(key).data, NULL};
+    char *const variables[] = {(char *)pb_binary(key).data, (char *)pb_binary(revision).data, NULL};
     return supervise_start(v, s, &command, variables, values->shares_input, em);
 }
 

@@ -1,7 +1,9 @@
-/* Finds descendants by following each process's chain of parents in /proc. */
+/* Finds descendants by following each process's chain of parents in /proc. Nothing here allocates,
+ * since the warden is forked while another thread may hold a lock of the allocator. */
 #include "descendants.h"
 
 #include <dirent.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,16 +13,18 @@
 #include <unistd.h>
 
 enum { DEPTH_MAX = 256, STAT_BYTES_MAX = 256 /* reaches beyond the parent's field */ };
+enum { ENTRIES_PER_READ = 32 };
 
 /* Returns 0 for a process that is gone. */
 static pid_t parent_of(pid_t pid)
 {
     char text[STAT_BYTES_MAX];
     (void)snprintf(text, sizeof text, "/proc/%d/stat", (int)pid);
-    FILE *file = fopen(text, "re");
-    if (file == NULL) return 0;
-    text[fread(text, 1, sizeof text - 1, file)] = '\0';
-    (void)fclose(file);
+    const int fd = open(text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return 0;
+    const ssize_t len = read(fd, text, sizeof text - 1);
+    (void)close(fd);
+    text[len > 0 ? len : 0] = '\0';
     /* "PID (NAME) STATE PARENT ...", where the name may contain anything. */
     const char *rest = strrchr(text, ')');
     const size_t skipped = strlen(") S ");
@@ -51,23 +55,59 @@ static bool proc_is_ours(pid_t self)
     return readlink("/proc/self", text, sizeof text - 1) > 0 && strtol(text, NULL, 10) == self;
 }
 
-/* Appends the descendants of `roots` to `out`, without those in or below `known`. */
-static void find(const struct pids *roots, const struct pids *known, struct pids *out)
+static bool has_variable(pid_t pid, const char *variable)
 {
-    DIR *proc = proc_is_ours(getpid()) ? opendir("/proc") : NULL;
-    if (proc == NULL) return;
-    for (struct dirent *e = readdir(proc); e != NULL && out->count < DESCENDANTS_PIDS_MAX;
-         e = readdir(proc)) {
-        pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
-        if (is_below(roots, known, pid)) out->items[out->count++] = pid;
+    char text[STAT_BYTES_MAX];
+    const char *rest = variable; /* NULL: the present entry is another one */
+    bool found = false;
+    (void)snprintf(text, sizeof text, "/proc/%d/environ", (int)pid);
+    const int fd = open(text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) return false;
+    for (ssize_t len = 0; !found && (len = read(fd, text, sizeof text)) > 0;) {
+        for (const char *c = text; c < text + len && !found; c++) {
+            rest = rest != NULL && *rest == *c ? rest + 1 : NULL;
+            if (*c != '\0') continue;
+            found = rest != NULL;
+            rest = variable;
+        }
     }
-    (void)closedir(proc);
+    (void)close(fd);
+    return found;
+}
+
+/* The processes that have `variable`. Without one, the descendants of `roots`, except those in or
+ * below `known`. */
+struct search {
+    const char *variable;
+    const struct pids *roots, *known;
+};
+
+static bool matches(struct search s, pid_t pid)
+{
+    return s.variable != NULL ? has_variable(pid, s.variable) : is_below(s.roots, s.known, pid);
+}
+
+/* Appends to `out`. */
+static void find(struct search search, struct pids *out)
+{
+    struct dirent64 entries[ENTRIES_PER_READ]; /* packed, each of its own length */
+    const int proc = proc_is_ours(getpid()) ? open("/proc", O_RDONLY | O_CLOEXEC) : -1;
+    if (proc < 0) return;
+    for (ssize_t len = 0; (len = getdents64(proc, entries, sizeof entries)) > 0;) {
+        for (ssize_t at = 0; at < len && out->count < DESCENDANTS_PIDS_MAX;) {
+            const struct dirent64 *e = (const void *)((const char *)entries + at);
+            const pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
+            if (matches(search, pid)) out->items[out->count++] = pid;
+            at += e->d_reclen;
+        }
+    }
+    (void)close(proc);
 }
 
 static struct pids find_ours(const struct descendants *d)
 {
     struct pids found = {.count = 0};
-    find(&(struct pids){{getpid()}, 1}, &d->earlier, &found);
+    find((struct search){.roots = &(struct pids){{getpid()}, 1}, .known = &d->earlier}, &found);
     return found;
 }
 
@@ -111,10 +151,17 @@ bool descendants_signal(const struct descendants *d, int number)
     return any;
 }
 
+struct pids descendants_with(const char *variable)
+{
+    struct pids found = {.count = 0};
+    find((struct search){.variable = variable}, &found);
+    return found;
+}
+
 void descendants_signal_others(struct pids *pids, int number)
 {
     struct pids all = *pids;
-    find(pids, pids, &all);
+    find((struct search){.roots = pids, .known = pids}, &all);
     pids->count = 0;
     for (size_t i = 0; i < all.count; i++) {
         if (kill(all.items[i], number) == 0) pids->items[pids->count++] = all.items[i];

@@ -44,8 +44,11 @@ bool descendants_reap(struct descendants *d);
  * Returns whether there was a process that we may signal. */
 bool descendants_signal(const struct descendants *d, int number);
 
-/* The same for a process that is not their ancestor: adds their descendants to `pids`, sends a
- * signal to all, and keeps those that it could signal. */
+/* Returns the processes that were started with `variable`, which is NAME=VALUE. */
+struct pids descendants_with(const char *variable);
+
+/* descendants_signal() for a process that is not their ancestor: adds their descendants to `pids`,
+ * sends a signal to all, and keeps those that it could signal. */
 void descendants_signal_others(struct pids *pids, int number);
 
 #endif

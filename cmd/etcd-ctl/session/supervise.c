@@ -14,7 +14,7 @@ int supervise_start(struct supervisor *v, struct session *session, const struct 
     v->session = session;
     v->signaled = false;
     descendants_init(d);
-    int status = v->is_bound ? warden_start(&v->warden, em) : CLI_OK;
+    int status = v->is_bound ? warden_start(&v->warden, variables[0], em) : CLI_OK;
     if (status != CLI_OK) return status;
     descendants_spare(d, v->warden.pid);
     status = child_start(command, variables, shares_input ? &ours : NULL, &d->command, em);

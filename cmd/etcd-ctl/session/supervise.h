@@ -17,7 +17,8 @@ struct supervisor {
 };
 
 /* Starts the command as child_start() does, but with our standard input if `shares_input`. Borrows
- * `session`. Returns an exit code. */
+ * `session`. With `is_bound`, no other process may have the first of `variables`. Returns an exit
+ * code. */
 int supervise_start(struct supervisor *v, struct session *session, const struct cli_words *command,
                     char *const *variables, bool shares_input, struct errmsg *em);
 

@@ -1,5 +1,5 @@
 /* The warden reads process IDs from a socket until it is closed, and ends the last one, unless
- * that is 0. */
+ * that is 0. If it has read none, it looks for the command by its environment. */
 #include "warden.h"
 
 #include <errno.h>
@@ -7,29 +7,42 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "descendants.h"
 #include "os/signal.h"
+#include "os/thread.h"
 
-static void end_all(pid_t command)
+enum { UNNAMED = -1 };
+
+/* A process shows no environment until its exec is complete. */
+static struct pids find_unnamed(const char *variable)
+{
+    const uint64_t until_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
+    struct pids found = descendants_with(variable);
+    while (found.count == 0 && ctl_now_ns() < until_ns) {
+        thread_pause(DESCENDANTS_SEARCH_NS);
+        found = descendants_with(variable);
+    }
+    return found;
+}
+
+static void end_all(struct pids left)
 {
     const uint64_t kill_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
-    struct pids left = {{command}, 1};
     descendants_signal_others(&left, SIGTERM);
     while (left.count > 0 && ctl_now_ns() < kill_ns) {
-        (void)nanosleep(&(struct timespec){.tv_nsec = DESCENDANTS_SEARCH_NS}, NULL);
+        thread_pause(DESCENDANTS_SEARCH_NS);
         descendants_signal_others(&left, 0);
     }
     descendants_signal_others(&left, SIGKILL);
 }
 
 /* It must outlast the terminal's signals and `killall etcd-ctl`, and hold no pipe open. */
-static _Noreturn void watch(int fd)
+static _Noreturn void watch(int fd, const char *variable)
 {
     sigset_t all;
-    pid_t command = 0;
+    pid_t command = UNNAMED;
     (void)sigfillset(&all);
     (void)signals_mask(SIG_BLOCK, all);
     (void)prctl(PR_SET_NAME, "lock-warden");
@@ -37,16 +50,17 @@ static _Noreturn void watch(int fd)
     closefrom(STDIN_FILENO + 1);
     while (read(STDIN_FILENO, &command, sizeof command) > 0)
         continue;
-    if (command > 0) end_all(command);
+    if (command == UNNAMED) end_all(find_unnamed(variable));
+    if (command > 0) end_all((struct pids){{command}, 1});
     _exit(0);
 }
 
-int warden_start(struct warden *w, struct errmsg *em)
+int warden_start(struct warden *w, const char *variable, struct errmsg *em)
 {
     int ends[2] = {-1, -1};
     const pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
     const int error = errno;
-    if (pid == 0) watch(ends[0]);
+    if (pid == 0) watch(ends[0], variable);
     (void)close(ends[0]);
     if (pid > 0) {
         *w = (struct warden){.pid = pid, .fd = ends[1]};

@@ -14,9 +14,10 @@ struct warden {
     int fd; /* a socket, whose closing tells the warden of our end */
 };
 
-/* Starts the warden, before the command. Returns an exit code, and leaves `w` as it is if that is
- * not CLI_OK. */
-int warden_start(struct warden *w, struct errmsg *em);
+/* Starts the warden, before the command. `variable` is a NAME=VALUE that only the command will
+ * have, and identifies it if we are killed before warden_entrust(). Returns an exit code, and
+ * leaves `w` as it is if that is not CLI_OK. */
+int warden_start(struct warden *w, const char *variable, struct errmsg *em);
 
 /* Names the command, once it runs. */
 void warden_entrust(const struct warden *w, pid_t command);
