@@ -189,7 +189,8 @@ enum health_past health_past(const struct health *h);
 /* Returns true if the member is founding an empty cluster of one. */
 bool health_founds_alone(const struct health *h);
 /* To be called once, before the first tick or message. Acts. */
-void health_start_lineage(struct health *h, const struct health_lineage_start *start);
+void health_start_lineage(struct health *h, const struct health_lineage_start *start,
+                          struct health_first_request first);
 /* Sets or clears the reason HEALTH_DIVERGED, as a verdict does. A diverged member hands its
  * leadership over, and then abstains. Acts. */
 void health_set_diverged(struct health *h, bool diverged);

@@ -81,20 +81,44 @@ enum health_past health_past(const struct health *h)
                                                             : HEALTH_PAST_RAN;
 }
 
-void health_start_lineage(struct health *h, const struct health_lineage_start *start)
+/* A request's ID holds the time at which its member started, so two foundings with the same data
+ * still get different branches. */
+static uint64_t branch_of(raft_index request, uint32_t crc)
+{
+    return request != 0 ? health__lineage_mix(request, crc) : 0;
+}
+
+/* A later start cannot derive the origin, and can use a saved one only if the log still shows the
+ * branch. */
+static struct health_lineage derived(const struct health *h,
+                                     const struct health_lineage_start *start,
+                                     struct health_first_request first)
+{
+    const uint64_t saved = first.known ? h->lineage.wanted.lineage.origin : 0;
+    const uint64_t origin = start->origin != 0 ? start->origin : saved;
+    if (origin == 0 || start->forced || is_damaged(h)) return (struct health_lineage){0, 0};
+    return (struct health_lineage){origin, branch_of(first.index, first.crc)};
+}
+
+void health_start_lineage(struct health *h, const struct health_lineage_start *start,
+                          struct health_first_request first)
 {
     struct health_lineage own = start->marks.lineage;
     struct raft_status st;
     raft_status(h->raft, &st);
     h->lineage.start_commit = st.hard_state.commit;
-    ASSERT(is_whole(own) || own.origin == 0);
+    ASSERT(own.origin != 0 || own.branch == 0);
     ASSERT(start->origin == 0 || health_past(h) == HEALTH_PAST_BEGINNING);
     h->lineage.wanted = h->lineage.saved = start->marks;
     /* An operator has put the real store and WAL back, beside the marks of a mistaken founding. */
     if (start->marks.divergence == HEALTH_DIVERGED_REFOUNDED && start->had_others)
         own = h->lineage.wanted.lineage = (struct health_lineage){0, 0};
-    if (!is_whole(own) && !is_damaged(h))
-        own.origin = start->forced ? HEALTH__FORCED_ORIGIN : start->origin;
+    if (!is_whole(own)) {
+        const struct health_lineage found = derived(h, start, first);
+        /* An empty founder saves none, since an operator may yet put the real store beside it. */
+        if (start->origin == 0 || start->restored) h->lineage.wanted.lineage = found;
+        own.origin = start->forced && !is_damaged(h) ? HEALTH__FORCED_ORIGIN : found.origin;
+    }
     set_own(h, own);
     h->repair.forced = start->forced;
     health__founder_start(h, start);
@@ -109,8 +133,7 @@ static bool awaits_first_request(const struct health__lineage *l)
     return l->own.origin != 0 && !is_whole(l->wanted.lineage);
 }
 
-/* The first committed request gives the branch. A request's ID holds the time at which its member
- * started, so two foundings with the same data still get different branches. */
+/* The first committed request gives the branch. */
 void health_entries_committed(struct health *h, const struct raft_entry *entries, size_t count)
 {
     struct health__lineage *l = &h->lineage;
@@ -119,14 +142,16 @@ void health_entries_committed(struct health *h, const struct raft_entry *entries
         const struct raft_entry *e = &entries[i];
         const struct bytes data = rcbuf_bytes(e->data);
         if (e->type != RAFT_ENTRY_NORMAL || data.len == 0) continue;
-        l->wanted.lineage = (struct health_lineage){
-            .origin = l->own.origin, .branch = health__lineage_mix(e->index, crc32c(data))};
+        l->wanted.lineage =
+            (struct health_lineage){l->own.origin, branch_of(e->index, crc32c(data))};
     }
 }
 
 void health_entries_skipped(struct health *h)
 {
-    if (awaits_first_request(&h->lineage)) set_own(h, (struct health_lineage){0, 0});
+    if (!awaits_first_request(&h->lineage)) return;
+    h->lineage.wanted.lineage = (struct health_lineage){0, 0};
+    set_own(h, h->lineage.wanted.lineage);
 }
 
 /* The member that has left may have been the last with a lineage, and a peer may be saving that

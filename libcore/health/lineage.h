@@ -92,7 +92,7 @@ bool health_lists_members(const struct health_status *status);
 
 /* What the member keeps on disk (snap/marks.h). */
 struct health_marks {
-    struct health_lineage lineage; /* both parts, or none */
+    struct health_lineage lineage; /* after a restore, the origin alone at first */
     enum health_divergence divergence;
     int64_t founded_ms; /* the wall time of an empty founding; 0 once the member has had a peer */
 };
@@ -107,6 +107,7 @@ enum health_past {
 struct health_lineage_start {
     struct health_marks marks; /* as read from disk; they have a lineage only for HEALTH_PAST_RAN */
     uint64_t origin;           /* from health_lineage_origin() for HEALTH_PAST_BEGINNING, else 0 */
+    bool restored;             /* that origin is of a store whose keys were written */
     bool had_others;           /* the store lists another member, even a removed one */
     bool forced;               /* --force-new-cluster */
     bool listens;              /* a sole founder first waits for a leader that may know it */
@@ -114,6 +115,13 @@ struct health_lineage_start {
     int64_t wall_ms;
     const struct membership *stored; /* the store's members; only for `awaits_founders` */
     const struct membership *joined; /* the list with which this start joins a cluster, or NULL */
+};
+
+/* The first committed request of the log that a start has found. */
+struct health_first_request {
+    bool known;       /* the log reaches back to the cluster's beginning */
+    raft_index index; /* 0: it has no request yet */
+    uint32_t crc;
 };
 
 /* A peer's answer to the question whether this member's ID has run before. */

@@ -239,7 +239,12 @@ bool node_raft_founds_alone(const struct node_raft *n)
 
 void node_raft_start_lineage(struct node_raft *n, const struct health_lineage_start *start)
 {
-    health_start_lineage(n->health, start);
+    struct raft_status st;
+    raft_status(n->core, &st);
+    const struct node_term *t = node_terms_first_request(&n->terms, st.floor);
+    struct health_first_request first = {.known = false};
+    if (t != NULL) first = (struct health_first_request){true, t->request, t->request_crc};
+    health_start_lineage(n->health, start, first);
     node__health_act(n);
 }
 

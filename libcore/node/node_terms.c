@@ -51,6 +51,19 @@ void node_terms_cut(struct node_terms *t, raft_index index)
     if (now->request >= index) now->request = 0;
 }
 
+/* Term 1 only adds the first members. */
+const struct node_term *node_terms_first_request(const struct node_terms *t, raft_index floor)
+{
+    ASSERT(t->count <= NODE_TERMS_MAX);
+    const struct node_term *term = t->v;
+    if (t->count == 0 || term->term != 1 || term->last < floor) return NULL;
+    while (term->request == 0 && term + 1 < t->v + t->count) {
+        term++;
+        if (term->request == 0 && !term->unbroken) return NULL;
+    }
+    return term;
+}
+
 static void extend(struct node_term *t, const struct node_term *later)
 {
     ASSERT(t->term == later->term);

@@ -43,6 +43,11 @@ void node_terms_cut(struct node_terms *t, raft_index index);
 /* Adds what `older` knows of the same log. */
 void node_terms_merge(struct node_terms *t, const struct node_terms *older);
 
+/* Returns the term that has the log's first request, or the newest term if there is no request yet.
+ * Returns NULL if that is unknown, or if the member's entries, which begin behind `floor`, no
+ * longer follow term 1. The result points into `t`. */
+const struct node_term *node_terms_first_request(const struct node_terms *t, raft_index floor);
+
 /* Gives the terms in at most NODE_TERMS_BYTES_MAX bytes, or NULL without memory. */
 struct rcbuf *node_terms_encode(const struct node_terms *t, const struct alloc *alloc);
 

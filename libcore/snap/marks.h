@@ -7,7 +7,7 @@
 #include "base/errmsg.h"
 #include "env/disk.h"
 
-/* As struct health_lineage. All zero: there is none. */
+/* As struct health_lineage. All zero: there is none. The branch alone may be 0. */
 struct snap_lineage {
     uint64_t origin, branch;
 };

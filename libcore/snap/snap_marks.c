@@ -53,7 +53,7 @@ struct snap_lineage snap_lineage_read(const struct disk *d, const char *member_d
     (void)text_parse_uint(bytes_of(line, PART_DIGITS), 16, &h.origin, NULL);
     (void)text_parse_uint(bytes_of(line + PART_DIGITS + 1, PART_DIGITS), 16, &h.branch, NULL);
     lineage_line(h, expected);
-    return strcmp(line, expected) == 0 && h.origin != 0 && h.branch != 0 ? h : none;
+    return strcmp(line, expected) == 0 && h.origin != 0 ? h : none;
 }
 
 int snap_lineage_write(const struct disk *d, const char *member_dir, struct snap_lineage lineage,

@@ -25,7 +25,8 @@ static int hash_keys(const struct backend *b, struct backend_read *r, enum table
 
 /* Only what is equal in the backups of all members at one index counts, upstream's included: the
  * leases' IDs, the alarms, and the revision that every change of users and roles raises. */
-static int origin_of(const struct storage_loaded *store, uint64_t *out, struct errmsg *em)
+static int find_origin(const struct storage_loaded *store, struct health_lineage_start *out,
+                       struct errmsg *em)
 {
     const struct backend *b = store->backend;
     const struct auth *auth = store->state->auth;
@@ -40,8 +41,10 @@ static int origin_of(const struct storage_loaded *store, uint64_t *out, struct e
     if (rc < 0) (void)backend_read_failed(b, r, rc, em);
     b->read_end(r);
     const struct mvcc_digest keys = mvcc_digest(store->mvcc);
-    if (rc == 0) *out = health_lineage_origin(&keys, crc);
-    return rc;
+    if (rc < 0) return rc;
+    out->origin = health_lineage_origin(&keys, crc);
+    out->restored = keys.revision > 1;
+    return 0;
 }
 
 static struct health_marks read_marks(const struct storage *s)
@@ -89,9 +92,14 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
         .joined = store->joined};
     int rc = open_marks(s, store, raft, &start.marks, em);
     if (rc == 0 && node_raft_past(raft) == HEALTH_PAST_BEGINNING)
-        rc = origin_of(store, &start.origin, em);
-    if (rc == 0) node_raft_start_lineage(raft, &start);
-    return rc;
+        rc = find_origin(store, &start, em);
+    if (rc < 0) return rc;
+    node_raft_start_lineage(raft, &start);
+    /* The origin must be durable before a leader commits. A failed save is repeated later. */
+    struct health_marks marks;
+    if (start.restored && node_raft_next_marks(raft, &marks))
+        node_raft_marks_saved(raft, storage_save_marks(s, marks, NULL) == 0);
+    return 0;
 }
 
 /* Earlier releases would read an unknown word in member/diverged as other data, or delete the file.

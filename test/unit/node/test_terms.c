@@ -53,6 +53,25 @@ static void what_is_not_known_agrees(void **state)
     assert_int_equal(fork_of("12_3c", "12a3x"), 0);
 }
 
+/* Returns its index, 0 if there is none yet, or -1 if that is unknown. */
+static int first_request_of(const char *log, raft_index floor)
+{
+    const struct node_terms t = terms_of(log);
+    const struct node_term *term = node_terms_first_request(&t, floor);
+    return term != NULL ? (int)term->request : -1;
+}
+
+static void the_first_request_is_known_only_from_a_whole_log(void **state)
+{
+    assert_int_equal(first_request_of("1..2ab3c", 3), 5);
+    assert_int_equal(first_request_of("12.34a_b", 0), 6);
+    assert_int_equal(first_request_of("1..23", 0), 0);
+    assert_int_equal(first_request_of("", 0), -1);
+    assert_int_equal(first_request_of("_2a", 0), -1);
+    assert_int_equal(first_request_of("12_.3a", 0), -1);
+    assert_int_equal(first_request_of("1..2ab3c", 4), -1);
+}
+
 /* Sees a part of the log, with entries that are replaced, and with restarts that purge the WAL. */
 static struct node_terms observe(const raft_term *log, raft_index last, struct prng *prng)
 {
@@ -127,6 +146,7 @@ int main(void)
         cmocka_unit_test(a_term_that_begins_inside_an_earlier_one_is_a_fork),
         cmocka_unit_test(another_first_request_is_a_fork),
         cmocka_unit_test(what_is_not_known_agrees),
+        cmocka_unit_test(the_first_request_is_known_only_from_a_whole_log),
         cmocka_unit_test(parts_of_one_log_never_differ),
         cmocka_unit_test(older_terms_restore_a_purged_request),
         cmocka_unit_test(only_whole_ascending_terms_are_decoded),

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import time
 import urllib.request
+from pathlib import Path
 
 from bad_disk import fault, with_shim
 from cluster import (EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, WITH_MAJORITY, Cluster,
@@ -405,6 +406,50 @@ def founders_start_apart(folder):
     expect_agreement(cluster.start())
 
 
+def a_crash_in_the_first_request(folder):
+    """The file of the lineage is put back to its state before that request."""
+    cluster, path = cluster_with_a_backup(folder)
+    crashed, other, old = cluster.members
+    lineage_id(*cluster.members)
+    old.kill()
+    for member in (crashed, other):
+        restore(member, path)
+    start_alone(crashed)
+    record = Path(crashed.data, "member/history")
+    unfinished = record.read_bytes()
+    start(crashed, other)
+    lineage_id(crashed, other)
+    finished = record.read_bytes()
+    crashed.stop()
+    other.kill()
+    record.write_bytes(unfinished)
+    old.spawn()
+    crashed.spawn()
+    until(lambda: record.read_bytes() != unfinished, "the whole lineage")
+    expect(record.read_bytes(), finished)
+    other.spawn()
+    expect_aside(old, "history")
+    expect(crashed.insist("get", "a"), "a\nold\n")
+
+
+def an_empty_start_leaves_no_origin(folder):
+    """The cluster's own origin is not that of an empty store."""
+    cluster, path = cluster_with_a_backup(folder)
+    for member in cluster.members:
+        restore(member, path)
+    before, member = lineage_id(*cluster.start().members), cluster[2]
+    for each in cluster.members:
+        each.stop()
+    volume = shutil.move(member.data, f"{folder}/volume")
+    member.spawn()
+    until(lambda: "waits for the other initial members" in member.log(), f"{member} waits")
+    member.kill()
+    for part in ("member/snap", "member/wal"):
+        shutil.rmtree(f"{member.data}/{part}")
+        os.rename(f"{volume}/{part}", f"{member.data}/{part}")
+    expect(lineage_id(*cluster.start().members), before)
+
+
 def restored_by_both_tools(folder):
     program = os.path.join(os.path.dirname(upstream()), "etcdutl")
     cluster, _ = cluster_with_a_backup(folder)
@@ -460,6 +505,9 @@ def register(tap):
     tap.long_case("divergence: an upgraded cluster gets a history",
                   an_upgraded_cluster_gets_a_lineage)
     tap.long_case("divergence: to upstream and back", to_upstream_and_back)
+    tap.long_case("divergence: a restored member crashes in the first request",
+                  a_crash_in_the_first_request)
+    tap.long_case("divergence: an empty start leaves no origin", an_empty_start_leaves_no_origin)
     tap.long_case("divergence: founders start apart", founders_start_apart)
     tap.long_case("divergence: restored by both tools", restored_by_both_tools)
     tap.long_case("divergence: the alarm names a changed member of upstream's",

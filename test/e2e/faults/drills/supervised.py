@@ -72,9 +72,10 @@ class Machine:
         return Api(self.port, timeout_s, "tls" in self.options)
 
     def lineage(self):
-        """Returns the record of its lineage, or None."""
+        """Returns the record of its lineage, or None while that lacks the branch."""
         with contextlib.suppress(OSError), open(f"{self.data}/member/history") as file:
-            return file.read()
+            record = file.read()
+            return None if f" {0:016} " in record else record
         return None
 
     def is_foreign_to(self, other):
