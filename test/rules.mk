@@ -203,16 +203,22 @@ TIDY_FLAGS := -std=c17 $(DEFS) -Ilibcore -isystem $(GEN) $(PKG_CFLAGS) \
 LINT_ENV = RUFF=$(CURDIR)/$(RUFF) TIDY_FLAGS='$(TIDY_FLAGS)'
 LINT_NEEDS = $(MODULES:%=$(B)/lib/%.a) $(RUFF)
 LINT_C = PKG_CFLAGS='$(PKG_CFLAGS)' test/lint/lint.py
-LINT_JOBS = lint="$(LINT_C) --objects $(B)" lint=test/lint/test_lint.py lint=test/lint/suites.py \
-    lint=test/lint/sentences.py lint="$(LINT_ENV) test/lint/test_new.py" \
+LINT_JOBS = lint="$(LINT_C) --objects $(B) --except $(SLOW_CHECKS)" lint=test/lint/suites.py \
+    lint=test/lint/sentences.py \
     lint="$(LINT_ENV) test/lint/new.py --added columns ruff mypy shellcheck gofmt" \
     lint="$(LINT_ENV) test/lint/new.py columns ruff mypy gofmt moved"
 # The slow linters. The gate runs them on the files that have changed since the last release.
+SLOW_CHECKS := headers format
 RECENT_LINT = $(LINT_ENV) test/lint/new.py --since $(RELEASE_COMMIT)
-RECENT_LINT_JOBS = lint="$(RECENT_LINT) clang-tidy shellcheck go-vet" lint="$(RECENT_LINT) --added go-vet"
+RECENT_DIFF = git --git-dir=.git diff $(RELEASE_COMMIT) 2>/dev/null
+RECENT_C = $(shell $(RECENT_DIFF) --name-only -- '*.[ch]'; git ls-files -o --exclude-standard '*.[ch]')
+LINTERS_CHANGED = $(shell $(RECENT_DIFF) --quiet -- test/lint '.clang-*' || echo yes)
+whole_lint = $(1)="$(LINT_C) $(SLOW_CHECKS)" $(1)=test/lint/test_lint.py $(1)="$(LINT_ENV) test/lint/test_new.py"
+RECENT_LINT_JOBS = lint="$(RECENT_LINT) clang-tidy shellcheck go-vet" lint="$(RECENT_LINT) --added go-vet" \
+    $(if $(LINTERS_CHANGED),$(call whole_lint,lint),lint="$(LINT_C) $(SLOW_CHECKS) --only $(RECENT_C)")
 LONG_PARTS += tidy tidy-added
 tidy_NEEDS = $(RUFF)
-tidy_JOBS = tidy="$(LINT_ENV) test/lint/new.py clang-tidy shellcheck go-vet"
+tidy_JOBS = tidy="$(LINT_ENV) test/lint/new.py clang-tidy shellcheck go-vet" $(call whole_lint,tidy)
 tidy-added_NEEDS = $(RUFF)
 tidy-added_JOBS = tidy-added="$(LINT_ENV) test/lint/new.py --added clang-tidy go-vet" \
     tidy-added="$(LINT_ENV) LONG=1 CASE='added lines' test/lint/test_new.py"

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """What of the style guide a program can check. Each check is one function over a tree.
 
-Usage: lint.py [--root DIR] [--objects DIR] [CHECK...] [--only FILE...]   (no CHECK: all)
+Usage: lint.py [--root DIR] [--objects DIR] [CHECK...] [--except CHECK...] [--only FILE...]
+
+Without a CHECK, it runs all but those of --except.
 
 Output is TAP, one line a check; what is wrong stands above it, one `file:line: text` each.
 """
@@ -332,11 +334,12 @@ def main():
     parser.add_argument("--root", default=here)
     parser.add_argument("--objects")
     parser.add_argument("--only", nargs="*")
+    parser.add_argument("--except", dest="left_out", nargs="+", choices=CHECKS, default=[])
     parser.add_argument("checks", nargs="*")
     args = parser.parse_args()
     root = os.path.abspath(args.root)
     failed = False
-    names = args.checks or list(CHECKS)
+    names = args.checks or [name for name in CHECKS if name not in args.left_out]
     print(f"1..{len(names)}")
     for number, name in enumerate(names, 1):
         tree = Tree(root, args.objects or os.path.join(root, "build/gcc"), args.only)
