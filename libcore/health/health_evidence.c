@@ -98,6 +98,11 @@ bool health_heeds(const struct health_status *status, const struct health_contac
 
 /* --- what a store holds: a reader may see the fields of two entries --------------------------- */
 
+bool health_is_written(int64_t revision, bool has_leases, uint64_t auth_revision)
+{
+    return revision > 1 || has_leases || auth_revision > 1;
+}
+
 struct health_holding health_holding(const struct health_holding_status *status)
 {
     const int64_t revision = atomic_load(&status->revision);

@@ -52,6 +52,9 @@ bool health_lineages_differ(struct health_lineage a, struct health_lineage b);
 /* Returns the one number that stands for a lineage, or 0 unless both parts are known. */
 uint64_t health_lineage_id(struct health_lineage l);
 
+/* Returns health_holding.written for a store. */
+bool health_is_written(int64_t revision, bool has_leases, uint64_t auth_revision);
+
 /* Returns the origin of a store with these keys. `tables_crc` covers its other tables. */
 uint64_t health_lineage_origin(const struct mvcc_digest *keys, uint32_t tables_crc);
 
@@ -107,7 +110,7 @@ enum health_past {
 struct health_lineage_start {
     struct health_marks marks; /* as read from disk; they have a lineage only for HEALTH_PAST_RAN */
     uint64_t origin;           /* from health_lineage_origin() for HEALTH_PAST_BEGINNING, else 0 */
-    bool restored;             /* that origin is of a store whose keys were written */
+    bool restored;             /* that origin is of a store that was written */
     bool had_others;           /* the store lists another member, even a removed one */
     bool forced;               /* --force-new-cluster */
     bool listens;              /* a sole founder first waits for a leader that may know it */

@@ -51,8 +51,8 @@ void node__holding_publish(const struct node_apply *n)
     const struct auth *auth = apply_auth(n->core);
     struct health_holding h = {.revision = mvcc_revision(n->mvcc),
                                .keys = mvcc_live_count(n->mvcc)};
-    h.written = h.revision > 1 || lease_count(n->leases) > 0 ||
-                (auth != NULL && auth_revision(auth) > 1);
+    h.written = health_is_written(h.revision, lease_count(n->leases) > 0,
+                                  auth != NULL ? auth_revision(auth) : 0);
     if (h.written || !n->damage.found)
         health_holding_put(&n->opts.status->health.lineage.holding, h);
 }

@@ -21,8 +21,8 @@ struct storage_loaded {
 };
 
 /* Gives a new raft half its lineage: the one on disk, or at a beginning one that is derived from
- * the store and saved. Marks that an earlier member has left are removed. The thread that starts
- * the member. Errors: those of the disk and of the backend. */
+ * the store, and saved unless that is empty. Marks that an earlier member has left are removed. The
+ * thread that starts the member. Errors: those of the disk and of the backend. */
 int storage_open_marks(const struct storage *s, const struct storage_loaded *store,
                        struct node_raft *raft, struct errmsg *em);
 

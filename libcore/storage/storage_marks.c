@@ -11,16 +11,19 @@ _Static_assert((int)SNAP_DIVERGED_DATA == HEALTH_DIVERGED_DATA, "the enums are c
 _Static_assert((int)SNAP_DIVERGED_LINEAGE == HEALTH_DIVERGED_LINEAGE, "likewise");
 _Static_assert((int)SNAP_DIVERGED_REFOUNDED == HEALTH_DIVERGED_REFOUNDED, "likewise");
 
+/* Returns 1 if the table has a row, else 0 or an error. */
 static int hash_keys(const struct backend *b, struct backend_read *r, enum table t, uint32_t *crc)
 {
     struct backend_cursor *c = NULL;
     struct bytes key;
     int rc = b->cursor_open(r, t, &c);
     if (rc < 0) return rc;
-    for (rc = b->seek(c, BYTES_EMPTY, &key, NULL); rc == 0; rc = b->next(c, &key, NULL))
+    rc = b->seek(c, BYTES_EMPTY, &key, NULL);
+    const bool has_rows = rc == 0;
+    for (; rc == 0; rc = b->next(c, &key, NULL))
         *crc = crc32c_update(crc32c_update(*crc, key.data, key.len), "", 1);
     b->cursor_close(c);
-    return rc == E_NOTFOUND ? 0 : rc;
+    return rc == E_NOTFOUND ? has_rows : rc;
 }
 
 /* Only what is equal in the backups of all members at one index counts, upstream's included: the
@@ -37,13 +40,14 @@ static int find_origin(const struct storage_loaded *store, struct health_lineage
     int rc = b->read_begin(b->arg, &r, em);
     if (rc < 0) return rc;
     rc = hash_keys(b, r, TABLE_LEASE, &crc);
-    if (rc == 0) rc = hash_keys(b, r, TABLE_ALARM, &crc);
+    const bool has_leases = rc > 0;
+    if (rc >= 0) rc = hash_keys(b, r, TABLE_ALARM, &crc);
     if (rc < 0) (void)backend_read_failed(b, r, rc, em);
     b->read_end(r);
     const struct mvcc_digest keys = mvcc_digest(store->mvcc);
     if (rc < 0) return rc;
     out->origin = health_lineage_origin(&keys, crc);
-    out->restored = keys.revision > 1;
+    out->restored = health_is_written(keys.revision, has_leases, auth_revision(auth));
     return 0;
 }
 
@@ -95,7 +99,8 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
         rc = find_origin(store, &start, em);
     if (rc < 0) return rc;
     node_raft_start_lineage(raft, &start);
-    /* The origin must be durable before a leader commits. A failed save is repeated later. */
+    /* The origin must be durable before a leader commits. The raft actor repeats a failed save,
+     * and reports its error. */
     struct health_marks marks;
     if (start.restored && node_raft_next_marks(raft, &marks))
         node_raft_marks_saved(raft, storage_save_marks(s, marks, NULL) == 0);

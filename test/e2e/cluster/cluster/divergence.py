@@ -432,6 +432,16 @@ def a_crash_in_the_first_request(folder):
     expect(crashed.insist("get", "a"), "a\nold\n")
 
 
+def a_backup_without_keys_gives_an_origin(folder, *words):
+    cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
+    cluster[0].insist(*words)
+    path = backup(cluster[0])
+    for member in cluster.members:
+        restore(member, path)
+    start_alone(cluster[0])
+    expect(Path(cluster[0].data, "member/history").read_text().split()[1], "0" * 16)
+
+
 def an_empty_start_leaves_no_origin(folder):
     """The cluster's own origin is not that of an empty store."""
     cluster, path = cluster_with_a_backup(folder)
@@ -507,6 +517,9 @@ def register(tap):
     tap.long_case("divergence: to upstream and back", to_upstream_and_back)
     tap.long_case("divergence: a restored member crashes in the first request",
                   a_crash_in_the_first_request)
+    for words in (("role", "add", "r"), ("lease", "grant", "3600")):
+        tap.long_case(f"divergence: a backup with only a {words[0]} gives an origin",
+                      a_backup_without_keys_gives_an_origin, *words)
     tap.long_case("divergence: an empty start leaves no origin", an_empty_start_leaves_no_origin)
     tap.long_case("divergence: founders start apart", founders_start_apart)
     tap.long_case("divergence: restored by both tools", restored_by_both_tools)
