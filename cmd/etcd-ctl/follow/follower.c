@@ -11,7 +11,6 @@
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
-#define GAP_PAUSE_NS         (100 * UINT64_C(1000000))
 
 enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, STATUS_BYTES_MAX = 1024 * 1024 };
 
@@ -142,7 +141,7 @@ static int try_again(struct follower *f, int64_t position)
 {
     f->watch.watcher->next = position + 1;
     follow_deinit(f);
-    thread_pause(GAP_PAUSE_NS);
+    thread_pause(FOLLOW_PAUSE_NS);
     return E_AGAIN;
 }
 
@@ -243,6 +242,6 @@ int follow_keys(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
         if (f.gap != FOLLOW_NO_GAP && warnings != NULL)
             cli_warn(warnings, "%s; continuing with the present state", em->text);
         ctl_forget_error(ctl, em);
-        if (f.gap != FOLLOW_NO_GAP) thread_pause(GAP_PAUSE_NS);
+        if (f.gap != FOLLOW_NO_GAP) thread_pause(FOLLOW_PAUSE_NS);
     }
 }

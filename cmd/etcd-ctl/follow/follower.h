@@ -9,6 +9,9 @@
 #include "../session/session.h"
 #include "client/watch.h"
 
+/* The pause before a step that has met a gap, or got no lineage, is repeated. */
+#define FOLLOW_PAUSE_NS (100 * UINT64_C(1000000))
+
 enum follow_gap {
     FOLLOW_NO_GAP,
     FOLLOW_COMPACTED,

@@ -7,8 +7,6 @@
 #include "../settings/context.h"
 #include "mirror.h"
 
-#define LINEAGE_PAUSE_NS (100 * UINT64_C(1000000))
-
 /* As upstream, --rev 1 copies everything. */
 static bool only_follows(const struct mirror_values *v)
 {
@@ -133,7 +131,7 @@ static int ask_source(struct mirror *m, uint64_t *lineage)
     int rc = follow_ask_lineage(m->ctl, rpc, lineage);
     if (m->lineages.source == 0) return 0;
     while (rc == E_AGAIN && (m->timeout_ns == 0 || ctl_now_ns() - began_ns < m->timeout_ns)) {
-        thread_pause(LINEAGE_PAUSE_NS);
+        thread_pause(FOLLOW_PAUSE_NS);
         rc = follow_ask_lineage(m->ctl, rpc, lineage);
     }
     if (rc == 0 || rc == E_PERMISSION_DENIED) return 0;

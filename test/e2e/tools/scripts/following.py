@@ -170,8 +170,8 @@ def delete_extra_needs_the_lineage(folder):
     expect_in("cannot learn whether the source was restored", done.stderr)
 
 
-def a_watch_waits_for_the_lineage(folder):
-    f, lost = with_a_backup(folder, "watch"), []
+def a_lost_query_is_repeated(folder, column):
+    f, lost = with_a_backup(folder, column), []
 
     def lose_a_query(data):
         if LINEAGE_QUERY not in data or lost:
@@ -186,7 +186,21 @@ def a_watch_waits_for_the_lineage(folder):
     f.relay.on_request = lose_a_query
     f.start("--command-timeout=300ms")
     f.outcome("another lineage")
-    expect((len(lost), "p/late" in f.command.output()), (1, False))
+    seen = f.dest.ctl("get", "", "--prefix") if f.dest else f.command.output()
+    expect((len(lost), "late" in seen), (1, False))
+
+
+def a_stream_asks_for_the_lineage_once(folder):
+    m = started(folder, "source")
+    m.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
+    before = responses_of(m, "Status")
+    watches = "watch a\\nwatch b\\nwatch c\\n"
+    command = Background(folder, ["sh", "-c", f"(printf '{watches}'; exec sleep 600) | etcd-ctl "
+                                  f"--endpoints={m.endpoint} {' '.join(PATIENCE)} watch -i"])
+    await_watchers(m, 3)
+    m.ctl("put", "c", "new")
+    command.wait_for("new")
+    expect(responses_of(m, "Status"), before + 1)
 
 
 def a_script_may_start_over_after_a_restore(folder):
@@ -283,7 +297,7 @@ def add(tap):
     for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
-                 delete_extra_needs_the_lineage, a_watch_waits_for_the_lineage,
+                 delete_extra_needs_the_lineage, a_stream_asks_for_the_lineage_once,
                  a_script_may_start_over_after_a_restore,
                  the_lineage_after_a_shorter_identity_does_not_count,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
@@ -294,6 +308,7 @@ def add(tap):
     for column in ("watch", "mirror"):
         tap.case(f"following: {column}: an inherited lineage is no restore",
                  an_inherited_lineage_is_no_restore, column)
+        tap.case(f"following: {column}: a lost query is repeated", a_lost_query_is_repeated, column)
         tap.long_case(f"following: {column}: an early notice moves no position",
                       an_early_notice_moves_no_position, column)
     tap.long_case("following: a large export streams", a_large_export_streams)
