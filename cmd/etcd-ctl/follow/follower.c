@@ -11,6 +11,8 @@
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
+/* A watch outlasts --command-timeout, however short that is, so its query needs time of its own. */
+#define QUERY_NS_MIN (2 * INT64_C(1000000000))
 
 enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, STATUS_BYTES_MAX = 1024 * 1024 };
 
@@ -91,7 +93,9 @@ static int read_lineage(struct follower *f, uint64_t *lineage)
     }
     if (f->wary || ctl_now_ns() < f->lineage_due_ns) return 0;
     client_watch_prefer_endpoint(&f->watch);
-    const int rc = follow_ask_lineage(f->ctl, (struct ctl_rpc){.client = NULL}, lineage);
+    const bool is_short = f->ctl->globals.command_timeout_ns < QUERY_NS_MIN;
+    const struct ctl_rpc rpc = {.timeout_ns = is_short ? QUERY_NS_MIN : 0};
+    const int rc = follow_ask_lineage(f->ctl, rpc, lineage);
     f->lineage_due_ns = *lineage != 0 || rc == E_PERMISSION_DENIED
                             ? SESSION_NEVER
                             : ctl_now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;

@@ -170,7 +170,8 @@ def delete_extra_needs_the_lineage(folder):
     expect_in("cannot learn whether the source was restored", done.stderr)
 
 
-def a_lost_query_is_repeated(folder, column):
+def a_lost_query_lets_no_change_pass(folder, column):
+    """A watch asks again. A mirror that starts has only --command-timeout for that."""
     f, lost = with_a_backup(folder, column), []
 
     def lose_a_query(data):
@@ -184,10 +185,18 @@ def a_lost_query_is_repeated(folder, column):
     restore_and_catch_up(f)
     f.source.ctl("put", "p/late", "new")
     f.relay.on_request = lose_a_query
-    f.start("--command-timeout=300ms")
-    f.outcome("another lineage")
+    f.start("--command-timeout=2s")
+    f.outcome("cannot learn whether" if f.dest else "another lineage")
     seen = f.dest.ctl("get", "", "--prefix") if f.dest else f.command.output()
     expect((len(lost), "late" in seen), (1, False))
+
+
+def a_watch_resumes_with_a_spent_timeout(folder):
+    f = with_a_backup(folder, "watch")
+    f.command.kill()
+    f.start("--command-timeout=0s")
+    f.source.ctl("put", "p/later", "new")
+    f.await_source()
 
 
 def a_stream_asks_for_the_lineage_once(folder):
@@ -298,6 +307,7 @@ def add(tap):
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
                  delete_extra_needs_the_lineage, a_stream_asks_for_the_lineage_once,
+                 a_watch_resumes_with_a_spent_timeout,
                  a_script_may_start_over_after_a_restore,
                  the_lineage_after_a_shorter_identity_does_not_count,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
@@ -308,7 +318,8 @@ def add(tap):
     for column in ("watch", "mirror"):
         tap.case(f"following: {column}: an inherited lineage is no restore",
                  an_inherited_lineage_is_no_restore, column)
-        tap.case(f"following: {column}: a lost query is repeated", a_lost_query_is_repeated, column)
+        tap.case(f"following: {column}: a lost query lets no change pass",
+                 a_lost_query_lets_no_change_pass, column)
         tap.long_case(f"following: {column}: an early notice moves no position",
                       an_early_notice_moves_no_position, column)
     tap.long_case("following: a large export streams", a_large_export_streams)
