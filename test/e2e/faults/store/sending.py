@@ -5,10 +5,10 @@ import re
 import struct
 from collections.abc import Callable
 
-from cluster import SNAPSHOT_LAG, Cluster, ClusterMember, release, upstream
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, ClusterMember, release, upstream
 from harness import Tap, expect, expect_in, until
 from lag import outrun, write
-from repair import REPAIRS, ROW, SHORT_LOG, commit, meet_damage
+from repair import REPAIRS, ROW, commit, meet_damage
 from sample import db, fill, flip, get_all, noise, patch, put_all, read, text
 
 PAIRS = 300
@@ -20,7 +20,8 @@ HEAD_BYTES, REVISION_BYTES = 21, 17
 def with_one_behind(folder: str, *flags: str, programs: list[str | None] | None = None,
                     proxied: bool = False) -> tuple[Cluster, ClusterMember]:
     """Returns a cluster whose first member leads, and its last, which is down and needs a store."""
-    cluster = Cluster(folder, *SHORT_LOG, *flags, programs=programs, proxied=proxied).start()
+    # With a shorter log, a slow founder gets a store, and the leader then keeps its log for 30 s.
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, *flags, programs=programs, proxied=proxied).start()
     behind = cluster[2]
     cluster.make_leader(cluster[0])
     behind.insist("put", "old", "1")

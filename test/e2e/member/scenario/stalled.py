@@ -11,9 +11,10 @@ import socket
 import subprocess
 import time
 
-from cluster import Cluster
+from cluster import EARLY_SNAPSHOTS, Cluster
 from h2 import DATA, END_STREAM, HEADERS, WINDOW_UPDATE, ask, frame, frames
 from harness import BIN, Member, expect, expect_in, until
+from lag import outrun
 from metrics import samples
 from raw import Raw, kvs, message, op_range
 
@@ -236,11 +237,7 @@ def paused_readers_lose_nothing(folder):
 
 def a_paused_backup_outlasts_its_store(folder):
     """The leader's snapshot replaces the store, and two defragmentations follow."""
-    def saved(peer):
-        return peer.log().count('"saved snapshot"')
-
-    cluster = Cluster(folder, "--snapshot-count=5", "--snapshot-catchup-entries=1", proxied=True)
-    cluster.start()
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, proxied=True).start()
     m, other = cluster.followers()
     for n in range(24):
         m.insist("put", f"k{n}", input="v" * MIB)
@@ -249,9 +246,8 @@ def a_paused_backup_outlasts_its_store(folder):
         time.sleep(SLOW_S)
         logged = len(m.log())
         cluster.isolate(m)
-        before = {peer: saved(peer) for peer in cluster.others(m)}
-        until(lambda: other.insist("put", "a", "new") and
-              all(saved(peer) > count + 3 for peer, count in before.items()), "a short log")
+        other.insist("put", "a", "new")
+        outrun(cluster.others(m))
         cluster.network.reset(m)
         cluster.heal()
         expect(m.insist("get", "a"), "a\nnew\n")
