@@ -161,9 +161,12 @@ def back_up_and_restore_by_values(members: Members) -> None:
 
 
 def install_the_last_release(members):
-    """Its chart asks for this release's tag until the version is raised."""
+    """Its chart asks for this release's tag until the version is raised. An annotation in its
+    defaults makes the upgrade restart the pods, also while the two charts are equal."""
     commit = variable("RELEASE_COMMIT")
     call("sh", "-c", f"git archive {commit} doc/packaging | tar -xC {members.rig.folder}")
+    call("sed", "-i", "s/^podAnnotations: {}/podAnnotations: {chart: last}/",
+         f"{members.rig.folder}/doc/packaging/chart/values.yaml")
     members.rig.run(f"helm install etcd {members.rig.folder}/doc/packaging/chart --set "
                     f"image.repository={OURS},image.tag={PLAIN_TAG},backup.enabled=true", A)
     members.take_certificate("etcd-client", "client")
