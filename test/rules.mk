@@ -283,7 +283,7 @@ MIXED_UNITS = $(patsubst %.c,$(ASAN_B)/%,$(shell grep -l shared_select_cases $(U
 GOLDEN_SUITES = $(filter-out $(LONG_ONLY),$(sort cli raft $(call suites_with,golden)))
 GOLDEN_NEEDS = all test-programs asan-units asan-programs
 GOLDEN_JOBS = $(foreach s,$(GOLDEN_SUITES),$(call jobs,golden,$(s),KINDS=golden)) \
-    golden="KINDS=golden test/lint/new.py go-vet" golden="KINDS=golden test/lint/new.py --added go-vet" \
+    golden="KINDS=golden $(RECENT_LINT) go-vet" golden="KINDS=golden $(RECENT_LINT) --added go-vet" \
     $(GOLDEN_UNITS:%=golden=%) $(foreach u,$(MIXED_UNITS),golden="KINDS=golden $(u)")
 NO_GOLDEN = it needs upstream's files, which 'make golden UPSTREAM=DIR' makes
 
