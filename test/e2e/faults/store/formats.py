@@ -7,6 +7,7 @@ import random
 import shutil
 import subprocess
 
+from cluster import release
 from harness import BIN, Member, expect, expect_in, tree, until
 from reformat import set_format
 from released import unpack
@@ -19,6 +20,7 @@ from sample import (
     noise,
     put_all,
     read,
+    start_compressing,
     text,
     tool,
     utl,
@@ -146,6 +148,19 @@ def a_restore_is_no_larger_than_in_format_2(folder):
         assert os.path.getsize(db(m)) <= most * before, (name, os.path.getsize(db(m)), before)
 
 
+def json_fills_a_quota_no_sooner_than_in_format_2(folder):
+    """Below half the quota, where LZ4 is the first choice. A stop commits the store."""
+    pairs, sizes = {f"/{n}": records(4500, n) for n in range(1000)}, []
+    for program, flags in ((release("0.7.0"), ["--store-format=2"]), (None, [])):
+        os.mkdir(here := f"{folder}/{len(sizes)}")
+        m = start_compressing(Member(here, *flags, program=program))
+        m.stop()
+        put_all(m.start(), pairs)
+        m.stop()
+        sizes.append(metric(m.start(), "etcd_mvcc_db_total_size_in_use_in_bytes"))
+    assert sizes[1] <= 1.05 * sizes[0], sizes
+
+
 def a_restore_from_a_wal_or_a_directory_is_as_small(folder):
     """Both sources hold rows with LZ4, which a backup does not."""
     m, pairs = backed_up(folder, {"/0": b"old"}), {f"/{n}": records(4500, n) for n in range(100)}
@@ -220,3 +235,5 @@ def register(tap):
     for value in ("2", "nonsense"):
         tap.case(f"formats: a leftover choice only warns ({value})", a_leftover_choice_only_warns,
                  value)
+    tap.long_case("formats: json fills a quota no sooner than in format 2",
+                  json_fills_a_quota_no_sooner_than_in_format_2)
