@@ -13,6 +13,7 @@
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
 /* A watch outlasts --command-timeout, however short that is, so its query needs time of its own. */
 #define QUERY_NS_MIN (2 * INT64_C(1000000000))
+#define QUERY_NS_MAX (120 * INT64_C(1000000000))
 
 enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, STATUS_BYTES_MAX = 1024 * 1024 };
 
@@ -81,6 +82,22 @@ bool follow_lineage_changed(uint64_t before, uint64_t now)
     return before != 0 && now != 0 && now != before && now != BACKUP_LINEAGE_INHERITED;
 }
 
+/* Returns E_AGAIN only if the follower must wait for the lineage. The next query then gets twice
+ * the time that this one took, so that a slow link does not hold the events back for ever. */
+static int query_lineage(struct follower *f, uint64_t *lineage)
+{
+    const int64_t least_ns = f->query_ns > QUERY_NS_MIN ? f->query_ns : QUERY_NS_MIN;
+    const bool is_short = f->ctl->globals.command_timeout_ns < least_ns;
+    const struct ctl_rpc rpc = {.timeout_ns = is_short ? least_ns : 0};
+    const uint64_t began_ns = ctl_now_ns();
+    const int rc = follow_ask_lineage(f->ctl, rpc, lineage);
+    const int64_t took_ns = (int64_t)(ctl_now_ns() - began_ns);
+    const bool waits = rc == E_AGAIN && f->lineage != 0 && f->gap == FOLLOW_NO_GAP;
+    f->query_ns = 0;
+    if (waits) f->query_ns = took_ns < QUERY_NS_MAX / 2 ? 2 * took_ns : QUERY_NS_MAX;
+    return rc == E_AGAIN && !waits ? 0 : rc;
+}
+
 /* Asks the member of a new stream for the lineage. While there is none, it asks again at later
  * responses, ever more rarely. Leaves `*lineage` alone if no query is due.
  * Errors: E_INTR; E_AGAIN the follower has a lineage, and cannot compare it yet. */
@@ -93,13 +110,11 @@ static int read_lineage(struct follower *f, uint64_t *lineage)
     }
     if (f->wary || ctl_now_ns() < f->lineage_due_ns) return 0;
     client_watch_prefer_endpoint(&f->watch);
-    const bool is_short = f->ctl->globals.command_timeout_ns < QUERY_NS_MIN;
-    const struct ctl_rpc rpc = {.timeout_ns = is_short ? QUERY_NS_MIN : 0};
-    const int rc = follow_ask_lineage(f->ctl, rpc, lineage);
+    const int rc = query_lineage(f, lineage);
     f->lineage_due_ns = *lineage != 0 || rc == E_PERMISSION_DENIED
                             ? SESSION_NEVER
                             : ctl_now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;
-    return rc == E_INTR || (rc == E_AGAIN && f->lineage != 0 && f->gap == FOLLOW_NO_GAP) ? rc : 0;
+    return rc == E_INTR || rc == E_AGAIN ? rc : 0;
 }
 
 /* Sets `gap` if the header of the response does not continue the history up to `position`. */

@@ -42,6 +42,7 @@ struct follower {
     bool has_started;
     uint64_t lineage_stream; /* the `stream_count` at the last query */
     uint64_t lineage_due_ns; /* of the next query */
+    int64_t query_ns;        /* that the next query gets at least */
     struct backoff lineage_pause;
 };
 

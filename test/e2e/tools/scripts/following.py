@@ -4,6 +4,7 @@ import filecmp
 import os
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 from background import Background
@@ -18,6 +19,7 @@ from hazards_read import (Following, another_cluster, await_watchers, ctl, respo
 LINEAGE_QUERY = bytes.fromhex("0000000003 d07d01")  # gRPC's message with StatusRequest.history
 MALFORMED_QUERY = LINEAGE_QUERY[:-1] + b"\x80"
 FRAME_HEADER_BYTES = 9
+SLOW_LINK_S = 2.5  # more than a follower's first query gets
 
 
 def a_script_may_replace_the_resume_file(folder):
@@ -199,6 +201,21 @@ def a_watch_resumes_with_a_spent_timeout(folder):
     f.await_source()
 
 
+def a_watch_resumes_although_each_query_is_slow(folder):
+    f = with_a_backup(folder, "watch")
+
+    def delay_queries(data):
+        if LINEAGE_QUERY in data:
+            time.sleep(SLOW_LINK_S)
+        return data
+
+    f.command.kill()
+    f.relay.on_request = delay_queries
+    f.start("--command-timeout=1s")
+    f.source.ctl("put", "p/later", "new")
+    f.await_source()
+
+
 def a_stream_asks_for_the_lineage_once(folder):
     m = started(folder, "source")
     m.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
@@ -307,7 +324,7 @@ def add(tap):
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
                  delete_extra_needs_the_lineage, a_stream_asks_for_the_lineage_once,
-                 a_watch_resumes_with_a_spent_timeout,
+                 a_watch_resumes_with_a_spent_timeout, a_watch_resumes_although_each_query_is_slow,
                  a_script_may_start_over_after_a_restore,
                  the_lineage_after_a_shorter_identity_does_not_count,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
