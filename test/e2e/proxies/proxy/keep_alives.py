@@ -29,10 +29,16 @@ def concurrent_keep_alives_of_a_lease_are_merged(folder):
     m, proxy, direct, _ = setup(folder)
     grant(direct, 1, 2)
     streams = [KeepAlive(proxy) for _ in range(3)]
+    first = KeepAlive(proxy)
+    expect(first.ask(404).next(), (404, 0))  # the proxy's own stream is open from here on
     with paused(m):
+        # Requests that the proxy reads in one round share a renewal, so these two go ahead.
+        first.ask(1, 2)
+        until(lambda: proxy.metric(RECEIVED) == 3, "the first requests")
         for stream in streams:
             stream.ask(1, 1, 2, 404)
-        until(lambda: proxy.metric(RECEIVED) == 12, "the requests")
+        until(lambda: proxy.metric(RECEIVED) == 15, "the later requests")
+    expect(sorted(first.next() for _ in range(2)), [(1, 600), (2, 600)])
     for stream in streams:
         expect(sorted(stream.next() for _ in range(4)), [(1, 600), (1, 600), (2, 600), (404, 0)])
     expect(metric(m, "etcd_debugging_lease_renewed_total"), 4, "the first and the later requests")
