@@ -280,7 +280,7 @@ suites_with = $(foreach f,$(shell grep -rlIE 'kinds(\.| import .*)$(1)' $(SUITE_
 GOLDEN_UNITS := $(filter %/test_golden $(addprefix %/,wal/test_rewrite server/test_replay \
     convert/test_dir convert/test_version),$(ASAN_UNITS))
 MIXED_UNITS = $(patsubst %.c,$(ASAN_B)/%,$(shell grep -l shared_select_cases $(UNIT_C)))
-GOLDEN_SUITES = $(filter-out $(LONG_ONLY),$(sort cli raft $(call suites_with,golden)))
+GOLDEN_SUITES = $(filter-out $(LONG_ONLY),$(sort cli $(call suites_with,golden)))
 GOLDEN_NEEDS = all test-programs asan-units asan-programs
 GOLDEN_JOBS = $(foreach s,$(GOLDEN_SUITES),$(call jobs,golden,$(s),KINDS=golden)) \
     golden="KINDS=golden $(RECENT_LINT) go-vet" golden="KINDS=golden $(RECENT_LINT) --added go-vet" \
