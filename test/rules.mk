@@ -52,6 +52,8 @@ TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v ld.gold),-fuse-ld=gold)))
 # A fixed address saves a third of that time, and a fifth of each start of such a program.
 LDFLAGS_ALL += $(if $(findstring address,$(SANITIZE)),-no-pie)
+# Such code need not be relocatable, and ASan finds what the stack protector would.
+CFLAGS_ALL += $(if $(findstring address,$(SANITIZE)),-fno-pie -fno-stack-protector)
 export PYTHONPATH := $(CURDIR)/test/lib
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
@@ -104,10 +106,15 @@ $(foreach m,$(MODULES),$(if $(wildcard test/unit/$(m)/test_*.c),$(eval $(call un
 $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
 # A unit test takes longer to compile than to run. These flags save a quarter of that time. They cost
 # UBSan's object-size check, but only in the test's own code: the library keeps its flags.
-$(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 --param=asan-instrumentation-with-call-threshold=0
-# The same checks as calls compile faster, and these modules have no long loops in the gate.
-$(foreach d,cmd $(addprefix libcore/,cli config print proxy server v2),build/gcc-address-undefined/$(d)/%.o): \
-    CFLAGS_ALL += --param=asan-instrumentation-with-call-threshold=0
+CHECKS_AS_CALLS := --param=asan-instrumentation-with-call-threshold=0
+$(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 $(CHECKS_AS_CALLS)
+# This saves another quarter. Undefined behaviour in the test's own code then fails it with SIGILL.
+$(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -fsanitize-undefined-trap-on-error
+# These modules have no long loops in the gate, and compile a third faster with more calls.
+COLD_MODULES := audit backup cli client config discovery gateway health login offline otlp preflight \
+    print proxy relay sandbox server storage tls trace v2
+$(foreach d,cmd test/fuzz $(COLD_MODULES:%=libcore/%),build/gcc-address-undefined/$(d)/%.o): \
+    CFLAGS_ALL += -fno-inline $(CHECKS_AS_CALLS)
 
 unit_bins = $(filter %$(T:%=/%),$(if $(M),$(filter $(M:%=$(B)/test/unit/%/%),$(UNITS)),$(UNITS)))
 .PHONY: unit units
