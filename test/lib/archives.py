@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -S
-"""Unpacks the archives of golden data directories, each only once.
+"""Unpacks the archives of golden and released data directories, each only once.
 
 Many tests use the same archive, and each holds 64 MB or more of preallocated zeros. The unpacked
 files are sparse, and are kept in build/unpacked under the archive's checksum.

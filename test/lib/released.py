@@ -3,14 +3,23 @@ import json
 import os
 import subprocess
 
+from archives import unpacked
 from raw import all_of, fields
 
 DATA = os.path.join(os.path.dirname(os.path.abspath(__file__)), "released-data")
 
 
+def content(name):
+    return unpacked(f"{DATA}/{name}.tar.xz")
+
+
+def files_in(name):
+    return sorted(os.listdir(content(name)))
+
+
 def unpack(name, folder):
     """Unpacks NAME.tar.xz into `folder`, and returns its expected.json."""
-    subprocess.run(["tar", "-xf", f"{DATA}/{name}.tar.xz", "--no-same-owner", "-C", folder],
+    subprocess.run(["cp", "-a", *(f"{content(name)}/{each}" for each in files_in(name)), folder],
                    check=True)
     with open(f"{folder}/expected.json") as file:
         return json.load(file)
