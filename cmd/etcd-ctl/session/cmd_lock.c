@@ -52,6 +52,7 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
     if (status != CLI_OK) return contend_release(s, c, status, em);
     contend_guard(s, c);
     await_command(&v, kills);
+    if (kills) contend_confirm(s, c);
     const int end = v.descendants.status;
     if (end != 0) {
         child_describe_end(end, em);
@@ -89,7 +90,7 @@ static int ctl_lock(void *arg, struct cli_call *call, struct errmsg *em)
 
 static const struct cli_flag ROWS[] = {
     {"on-lost", CLI_STRING, 0, offsetof(struct lock_values, on_lost), "kill",
-     "what to do if the lease is lost: kill (end the command) or ignore (let it run)",
+     "what to do if the lock is lost: kill (end the command) or ignore (let it run)",
      "kill ignore"},
     {"stdin", CLI_BOOL, 0, offsetof(struct lock_values, shares_input), NULL,
      "give the command standard input instead of /dev/null", NULL},
@@ -111,8 +112,9 @@ const struct cli_command ctl_lock_command = {
         "SIGINT or SIGTERM.\n\n"
         "With a command, run it while holding the lock, pass signals on to it, and exit with its "
         "exit code. Its environment has ETCD_LOCK_KEY, and ETCD_LOCK_REV, a fencing token that is "
-        "higher for each later holder. If the lease is lost or etcd-ctl is killed, the command "
-        "and the processes that it has started get SIGTERM, and SIGKILL 5 seconds later.\n\n"
+        "higher for each later holder. If the lease is lost, the key is deleted or etcd-ctl is "
+        "killed, the command and the processes that it has started get SIGTERM, and SIGKILL 5 "
+        "seconds later.\n\n"
         "Examples:\n"
         "  etcd-ctl lock backup -- ./backup.sh --full\n"
         "  etcd-ctl lock --wait-timeout 30s deploy -- make deploy",

@@ -10,15 +10,18 @@
 #include "os/seed.h"
 #include "pb/pack.h"
 
+/* The release of a lock waits this long at most for the last check of its key. */
+#define CONFIRM_TIMEOUT_NS INT64_C(1000000000)
+
 enum {
-    PAUSE_MS = 100, /* after a watch that was refused */
+    PAUSE_MS = 100, /* after a watch or a check that was refused */
     PAUSE_MS_MAX = 1000,
     UNQUEUED = -1 /* the state before those of lock/lock.h */
 };
 
 /* Sends the txn that `state` calls for. Returns its response, until the next call, or NULL. */
-static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct contender *c, int state,
-                                             struct errmsg *em)
+static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct ctl_rpc *rpc,
+                                             struct contender *c, int state, struct errmsg *em)
 {
     const struct bytes value = c->proposal != NULL ? *c->proposal : BYTES_EMPTY;
     struct buf request;
@@ -27,7 +30,7 @@ static const Etcdserverpb__TxnResponse *call(struct ctl *ctl, struct contender *
                    : state == LOCK_SHARED ? lock_put_adopt(&c->claim, NULL, &request)
                                           : lock_put_check(&c->claim, &request);
     if (rc < 0) (void)cli_fail_rc(em, rc);
-    const void *r = rc < 0 ? NULL : ctl_txn_packed(ctl, CTL_PERSISTENT, buf_bytes(&request), em);
+    const void *r = rc < 0 ? NULL : ctl_txn_packed(ctl, rpc, buf_bytes(&request), em);
     buf_deinit(&request);
     return r;
 }
@@ -83,7 +86,7 @@ struct place {
 /* Sends the txn that the state calls for, and updates the place. Returns an exit code. */
 static int advance(struct ctl *ctl, struct contender *c, struct place *p, struct errmsg *em)
 {
-    const Etcdserverpb__TxnResponse *r = call(ctl, c, p->state, em);
+    const Etcdserverpb__TxnResponse *r = call(ctl, CTL_PERSISTENT, c, p->state, em);
     if (r == NULL) return CLI_ERROR;
     p->predecessor = BYTES_EMPTY;
     p->state = p->state == UNQUEUED      ? lock_read_enqueue(&c->claim, r)
@@ -191,26 +194,55 @@ int contend_acquire(struct session *s, struct contender *c, struct errmsg *em)
     return CONTEND_TIMED_OUT;
 }
 
+/* Checks the owner's key, and loses the session if it is gone or was created again. The txn is
+ * linearizable, so neither a member that lags nor a proxy's cache can deny a key that exists.
+ * Returns the revision of the response, or 0 after an error, which decides nothing. */
+static int64_t check_key(struct session *s, struct ctl_rpc *rpc, struct contender *c)
+{
+    struct errmsg ignored = {""};
+    const Etcdserverpb__TxnResponse *r = call(s->ctl, rpc, c, LOCK_OWNED, &ignored);
+    if (r == NULL || r->header == NULL) return 0;
+    c->key_is_gone = !r->succeeded;
+    if (c->key_is_gone) session_lose(s);
+    return r->header->revision;
+}
+
 /* A job: waits until the owner's key is gone. */
 static int guard(struct session *s, void *arg, struct errmsg *em)
 {
     struct contender *c = arg;
+    int64_t revision = c->revision;
     backoff_reset(&c->pause);
-    for (int64_t revision = c->revision; await_deletion(s->ctl, c, BYTES_EMPTY, revision);) {
-        const Etcdserverpb__TxnResponse *r = call(s->ctl, c, LOCK_OWNED, em);
-        if (r == NULL) break;
-        if (!r->succeeded || r->header == NULL) {
-            session_renew_now(s);
-            return CLI_OK;
+    while (!c->key_is_gone && await_deletion(s->ctl, c, BYTES_EMPTY, revision)) {
+        struct ctl_rpc rpc = *CTL_PERSISTENT;
+        const int64_t checked = check_key(s, &rpc, c);
+        if (rpc.rc == E_INTR) break;
+        if (checked > 0) {
+            revision = checked;
+        } else {
+            thread_pause(backoff_next_ms(&c->pause) * 1000000);
         }
-        revision = r->header->revision;
     }
-    return CLI_ERROR;
+    return CLI_OK;
 }
 
 void contend_guard(struct session *s, struct contender *c)
 {
     (void)session_start(s, guard, c, &c->guard_error);
+}
+
+/* A job. */
+static int confirm(struct session *s, void *arg, struct errmsg *em)
+{
+    struct ctl_rpc rpc = {.timeout_ns = CONFIRM_TIMEOUT_NS, .needs_leader = true};
+    (void)check_key(s, &rpc, arg);
+    return CLI_OK;
+}
+
+void contend_confirm(struct session *s, struct contender *c)
+{
+    session_finish_job(s);
+    if (!s->lost) (void)session_run(s, confirm, c, SESSION_NEVER, &c->guard_error);
 }
 
 int contend_hold(struct session *s, struct contender *c, struct errmsg *em)
@@ -237,6 +269,8 @@ int contend_release(struct session *s, struct contender *c, int status, struct e
 {
     struct errmsg ignored = {""};
     int released = session_close(s, status == CLI_OK ? em : &ignored);
+    if (c->key_is_gone && s->revoked)
+        cli_warn(&s->ctl->err, "the holder's key %s was deleted", cli_text(c->claim.key));
     if (released == CLI_OK && c->claim.revision != 0 &&
         session_run(s, delete_key, c, SESSION_NEVER, &ignored) == SESSION_DONE &&
         s->job_status != CLI_OK)

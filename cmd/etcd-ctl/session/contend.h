@@ -18,6 +18,7 @@ struct contender {
 
     struct lock_claim claim;
     int64_t revision; /* at which it was seen to own the lock: the fencing token */
+    bool key_is_gone; /* after it owned the lock; belongs to the job while one runs */
     struct backoff pause;
     struct errmsg guard_error;
 };
@@ -30,11 +31,15 @@ const Etcdserverpb__RangeResponse *contend_search(struct ctl *ctl, struct lock_s
 /* Grants the session's lease and waits until the contender owns the lock. Returns an exit code. */
 int contend_acquire(struct session *s, struct contender *c, struct errmsg *em);
 
-/* Watches the owner's key until the session is closed, so that a revoked lease is reported at once:
- * the next holder has the lock by then. If the watch fails, the next renewal finds it out. */
+/* Watches the owner's key until the session is closed. Once the key is deleted, alone or with its
+ * lease, the next holder has the lock, so the session is lost. A watch that fails is repeated. */
 void contend_guard(struct session *s, struct contender *c);
 
-/* Waits for a signal. Returns an exit code, which is an error if the lease is lost first. */
+/* Ends the watch and checks the key once more, so that the result of a command that ends just after
+ * a deletion does not depend on how fast the watch was. */
+void contend_confirm(struct session *s, struct contender *c);
+
+/* Waits for a signal. Returns an exit code, which is an error if the lock is lost first. */
 int contend_hold(struct session *s, struct contender *c, struct errmsg *em);
 
 /* Closes the session, which releases the lock, and deletes the key in case it has lost its lease.

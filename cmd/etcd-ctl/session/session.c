@@ -47,8 +47,7 @@ int session_end_by(int number)
     return SIGNALS_EXIT_BASE + number;
 }
 
-/* Cancels the job unless it has ended, and joins its thread. */
-static void finish_job(struct session *s)
+void session_finish_job(struct session *s)
 {
     if (!s->job_started) return;
     if (!s->job_done) client_interrupt(s->ctl->client);
@@ -65,7 +64,7 @@ enum session_event session_wait(struct session *s, uint64_t deadline_ns)
             return SESSION_LOST;
         }
         if (s->job_started && s->job_done) {
-            finish_job(s);
+            session_finish_job(s);
             return SESSION_DONE;
         }
         if (ctl_now_ns() >= deadline_ns) return SESSION_TIMEOUT;
@@ -103,7 +102,7 @@ enum session_event session_run(struct session *s, session_job job, void *arg, ui
     enum session_event event = SESSION_CHILD;
     while (event == SESSION_CHILD)
         event = session_wait(s, deadline_ns);
-    finish_job(s);
+    session_finish_job(s);
     return event;
 }
 
@@ -133,14 +132,13 @@ static void keep_alive(void *arg)
         thread_pause(ctl_min(backoff_next_ms(&pause) * 1000000, left_ns(s->keeper.expiry_ns)));
     }
     client_keeper_deinit(&s->keeper);
-    if (s->closing) return;
-    s->lost = true;
-    (void)pthread_kill(s->main, WAKE_SIGNAL);
+    if (!s->closing) session_lose(s);
 }
 
-void session_renew_now(struct session *s)
+void session_lose(struct session *s)
 {
-    client_interrupt(s->keeper.client);
+    s->lost = true;
+    (void)pthread_kill(s->main, WAKE_SIGNAL);
 }
 
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em)
@@ -184,12 +182,13 @@ static int revoke_lease(struct session *s, void *arg, struct errmsg *em)
         .require_leader = true};
     int rc = client_unary(s->ctl->client, &req, &in, &st);
     if (rc == E_LEASE_NOT_FOUND && !retry.unsure) s->lost = true;
+    s->revoked = rc == 0;
     return rc == 0 || rc == E_LEASE_NOT_FOUND ? CLI_OK : ctl_fail(s->ctl, rc, &st, em);
 }
 
 static void stop_threads(struct session *s)
 {
-    finish_job(s);
+    session_finish_job(s);
     if (s->keeper.client != NULL) {
         s->closing = true;
         client_interrupt(s->keeper.client);

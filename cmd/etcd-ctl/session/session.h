@@ -21,7 +21,7 @@ enum session_event {
     SESSION_DONE,   /* the job has ended */
     SESSION_SIGNAL, /* see `signal` */
     SESSION_CHILD,  /* a child process may have ended */
-    SESSION_LOST,   /* the lease is gone, or was not renewed within its TTL; reported once */
+    SESSION_LOST,   /* the lease is gone or overdue, or session_lose() was called; reported once */
     SESSION_TIMEOUT
 };
 
@@ -53,6 +53,7 @@ struct session {
     atomic_bool closing;
     atomic_bool lost;
     bool loss_reported;
+    bool revoked; /* session_close() has found the lease alive, and ended it */
     bool hurries; /* session_close() gives the revocation one short try */
 };
 
@@ -82,6 +83,9 @@ enum session_event session_wait(struct session *s, uint64_t deadline_ns);
  * `em` until then. Returns false, with the reason in `em`, if there is no thread for it. */
 bool session_start(struct session *s, session_job job, void *arg, struct errmsg *em);
 
+/* Cancels the job, if one runs, and waits for its end. */
+void session_finish_job(struct session *s);
+
 /* Runs a job until it ends, or cancels it at the first other event. Returns that event; with
  * SESSION_DONE, `job_status` and `em` are the job's result. */
 enum session_event session_run(struct session *s, session_job job, void *arg, uint64_t deadline_ns,
@@ -92,8 +96,8 @@ enum session_event session_run(struct session *s, session_job job, void *arg, ui
 /* Grants the session's lease and starts its renewal. Returns an exit code. */
 int session_grant(struct session *s, int64_t ttl_s, struct errmsg *em);
 
-/* Starts a renewal at once, so that the loss of the lease is noticed without delay. */
-void session_renew_now(struct session *s);
+/* Sets `lost`, and wakes the main thread for SESSION_LOST. */
+void session_lose(struct session *s);
 
 /* Fails if no endpoint accepts a connection within --command-timeout. Returns an exit code. */
 int session_reach(struct session *s, struct errmsg *em);

@@ -8,7 +8,8 @@ import sys
 import harness
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from ports import free_port
-from web import add_cases, b64, call, grant, keys, metric, receive, send
+from users import enable_auth
+from web import add_cases, await_watchers, b64, call, grant, keys, metric, receive, send
 
 # Prints "ready", then the name of each signal, and exits with 3 at the end of a SIGTERM.
 REPORTER = """
@@ -190,6 +191,95 @@ def a_holder_without_a_command_notices_a_revocation_before_its_next_renewal(fold
     expect(holder.end(), (1, "Error: session expired\n"))
 
 
+def deleted(key, prefix=""):
+    return 1, f"Warning: the holder's key {key} was deleted\nError: {prefix}session expired\n"
+
+
+def delete(member, key):
+    call(member, "kv/deleterange", {"key": b64(key)})
+
+
+def a_deleted_key_ends_every_kind_of_holder(folder):
+    m = Member(folder).start()
+    command = ["--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 3600"]
+    for words in (["lock", "l", "--ttl=3600"], ["lock", "l", "--ttl=3600", *command],
+                  ["elect", "l", "v"]):
+        holder = Ctl(m.endpoint, *words)
+        delete(m, key := holder.line())
+        expect(holder.end(), deleted(key, "elect: " if "elect" in words else ""), words)
+        expect(leases(m), [])
+    ignored = lock(m, "--on-lost=ignore", "--", sys.executable, "-c", REPORTER)
+    expect(ignored.line(), "ready")
+    delete(m, keys(m, "l")[0])
+    expect_in("continues without the lock", ignored.child.stderr.readline())
+    expect(ignored.end(signal.SIGTERM)[0], 3)
+
+
+def a_deleted_key_is_noticed_although_it_is_back_and_the_history_is_compacted(folder):
+    m = Member(folder).start()
+    holder = lock(m)
+    key = holder.line()
+    holder.child.send_signal(signal.SIGSTOP)
+    m.kill()
+    m.start()
+    delete(m, key)
+    put = call(m, "kv/put", {"key": b64(key), "lease": int(key.split("/")[1], 16)})
+    call(m, "kv/compaction", {"revision": put["header"]["revision"]})
+    expect(holder.end(signal.SIGCONT), deleted(key))
+
+
+def a_deleted_key_fails_a_command_that_ends_before_the_watch_reports_it(folder):
+    m = Member(folder).start()
+    holder = lock(m, "--", "sh", "-c", "echo $ETCD_LOCK_KEY; echo $$; exec sleep 3600")
+    key, pid = holder.line(), int(holder.line())
+    holder.child.send_signal(signal.SIGSTOP)
+    m.kill()  # the watch needs a new connection
+    m.start()
+    delete(m, key)
+    os.kill(pid, signal.SIGKILL)
+    expect(holder.end(signal.SIGCONT), deleted(key))
+    own = f'echo $ETCD_LOCK_KEY; exec {BIN}/etcd-ctl --endpoints={m.endpoint} del l/ --prefix'
+    holder = lock(m, "--", "sh", "-c", own)
+    key = holder.line()
+    expect(holder.end(), deleted(key))
+
+
+def a_deleted_key_is_noticed_after_checks_that_were_refused(folder):
+    m = Member(folder, "--bcrypt-cost=4").start()
+    enable_auth(m)
+    holder = lock(m, "--user=u:p")
+    key = holder.line()
+    m.ctl("--user=root:r", "user", "revoke-role", "u", "locker")
+    m.kill()
+    m.start()
+    until(lambda: txns(m, "PermissionDenied") >= 2, "two refused checks")
+    expect(holder.child.poll(), None)
+    m.ctl("--user=root:r", "user", "grant-role", "u", "locker")
+    m.ctl("--user=root:r", "del", key)
+    expect(holder.end(), deleted(key))
+
+
+def txns(member, code):
+    return metric(member, f'grpc_server_handled_total.grpc_code="{code}",grpc_method="Txn"')
+
+
+def a_holder_keeps_its_key_through_a_write_a_compaction_and_a_restart(folder):
+    m = Member(folder).start()
+    holder = lock(m, "--", sys.executable, "-c", REPORTER)
+    expect(holder.line(), "ready")
+    key, = keys(m, "l")
+    holder.child.send_signal(signal.SIGSTOP)
+    m.kill()
+    m.start()
+    for _ in range(2):
+        put = call(m, "kv/put", {"key": b64(key), "ignore_lease": True})
+    call(m, "kv/compaction", {"revision": put["header"]["revision"]})
+    holder.child.send_signal(signal.SIGCONT)
+    until(lambda: txns(m, "OK") >= 1, "the check")
+    await_watchers(m, 1)
+    expect(holder.end(signal.SIGTERM), (3, "Error: exit status 3\n"))
+
+
 def a_command_that_ignores_sigterm_is_killed(folder):
     m = Member(folder).start()
     holder = lose_lease(m, "--", sys.executable, "-c", REPORTER, "deaf")
@@ -241,6 +331,11 @@ def add(tap):
         the_processes_of_a_script_do_not_outlive_the_lock,
         a_process_from_before_the_command_is_left_alone,
         a_holder_without_a_command_notices_a_revocation_before_its_next_renewal,
+        a_deleted_key_ends_every_kind_of_holder,
+        a_deleted_key_is_noticed_although_it_is_back_and_the_history_is_compacted,
+        a_deleted_key_fails_a_command_that_ends_before_the_watch_reports_it,
+        a_deleted_key_is_noticed_after_checks_that_were_refused,
+        a_holder_keeps_its_key_through_a_write_a_compaction_and_a_restart,
         elect_hands_over_and_listeners_follow_across_a_restart,
     )
     add_cases(
