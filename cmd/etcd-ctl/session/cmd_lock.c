@@ -4,6 +4,7 @@
 
 #include "../child.h"
 #include "contend.h"
+#include "os/seed.h"
 #include "pb/pack.h"
 #include "supervise.h"
 
@@ -26,8 +27,13 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
     const struct cli_words command = {call->args.items + 1, call->args.count - 1};
     const struct bytes revision = ctl_format(s->ctl, "ETCD_LOCK_REV=%" PRId64, c->revision);
     const struct bytes key = ctl_format(s->ctl, "ETCD_LOCK_KEY=%s", cli_text(c->claim.key));
-    if (revision.len == 0 || key.len == 0) return cli_fail_rc(em, E_NOMEM);
-    char *const variables[] = {(char *)pb_binary(key).data, (char *)pb_binary(revision).data, NULL};
+    /* The warden's mark. ETCD_LOCK_KEY would not do: a script may give it to other processes, and
+     * a nested lock replaces it. A name of its own passes through such a lock. */
+    const struct bytes mark =
+        ctl_format(s->ctl, "ETCD_LOCK_RUN_%016" PRIX64 "=%" PRIx64, os_seed(), (uint64_t)s->lease);
+    if (revision.len == 0 || key.len == 0 || mark.len == 0) return cli_fail_rc(em, E_NOMEM);
+    char *const variables[] = {(char *)pb_binary(mark).data, (char *)pb_binary(key).data,
+                               (char *)pb_binary(revision).data, NULL};
     return supervise_start(v, s, &command, variables, values->shares_input, em);
 }
 

@@ -75,16 +75,19 @@ static bool has_variable(pid_t pid, const char *variable)
     return found;
 }
 
-/* The processes that have `variable`. Without one, the descendants of `roots`, except those in or
- * below `known`. */
+/* The processes that have `variable`, except those in `known`. Without one, the descendants of
+ * `roots`, except those in or below `known`. */
 struct search {
     const char *variable;
+    bool in_our_session; /* only with `variable` */
     const struct pids *roots, *known;
 };
 
 static bool matches(struct search s, pid_t pid)
 {
-    return s.variable != NULL ? has_variable(pid, s.variable) : is_below(s.roots, s.known, pid);
+    if (s.variable == NULL) return is_below(s.roots, s.known, pid);
+    if (s.in_our_session && getsid(pid) != getsid(0)) return false;
+    return !has(s.known, pid) && has_variable(pid, s.variable);
 }
 
 /* Appends to `out`. */
@@ -154,8 +157,13 @@ bool descendants_signal(const struct descendants *d, int number)
 struct pids descendants_with(const char *variable)
 {
     struct pids found = {.count = 0};
-    find((struct search){.variable = variable}, &found);
+    find((struct search){.variable = variable, .known = &found}, &found);
     return found;
+}
+
+void descendants_add_orphans(struct pids *pids, const char *variable)
+{
+    find((struct search){.variable = variable, .in_our_session = true, .known = pids}, pids);
 }
 
 void descendants_signal_others(struct pids *pids, int number)

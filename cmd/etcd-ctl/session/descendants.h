@@ -47,6 +47,10 @@ bool descendants_signal(const struct descendants *d, int number);
 /* Returns the processes that were started with `variable`, which is NAME=VALUE. */
 struct pids descendants_with(const char *variable);
 
+/* Adds those of them that are in our session (setsid(2)). Any other may be an unrelated process to
+ * which a service such as tmux or systemd has given a copy of the command's environment. */
+void descendants_add_orphans(struct pids *pids, const char *variable);
+
 /* descendants_signal() for a process that is not their ancestor: adds their descendants to `pids`,
  * sends a signal to all, and keeps those that it could signal. */
 void descendants_signal_others(struct pids *pids, int number);

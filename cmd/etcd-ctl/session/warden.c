@@ -1,5 +1,6 @@
 /* The warden reads process IDs from a socket until it is closed, and ends the last one, unless
- * that is 0. If it has read none, it looks for the command by its environment. */
+ * that is 0. If it has read none, it looks for the command by its environment. It finds orphans
+ * in that way too, since their chain of parents no longer leads to the command. */
 #include "warden.h"
 
 #include <errno.h>
@@ -13,7 +14,7 @@
 #include "os/signal.h"
 #include "os/thread.h"
 
-enum { UNNAMED = -1 };
+enum { UNNAMED = -1, EMPTY_SEARCHES_MAX = 3 /* one can miss an orphan during its exec */ };
 
 /* A process shows no environment until its exec is complete. */
 static struct pids find_unnamed(const char *variable)
@@ -27,13 +28,16 @@ static struct pids find_unnamed(const char *variable)
     return found;
 }
 
-static void end_all(struct pids left)
+static void end_all(struct pids left, const char *variable)
 {
     const uint64_t kill_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
+    descendants_add_orphans(&left, variable);
     descendants_signal_others(&left, SIGTERM);
-    while (left.count > 0 && ctl_now_ns() < kill_ns) {
+    for (int empty = 0; empty < EMPTY_SEARCHES_MAX && ctl_now_ns() < kill_ns;) {
         thread_pause(DESCENDANTS_SEARCH_NS);
         descendants_signal_others(&left, 0);
+        descendants_add_orphans(&left, variable); /* of those that have just ended */
+        empty = left.count == 0 ? empty + 1 : 0;
     }
     descendants_signal_others(&left, SIGKILL);
 }
@@ -50,8 +54,8 @@ static _Noreturn void watch(int fd, const char *variable)
     closefrom(STDIN_FILENO + 1);
     while (read(STDIN_FILENO, &command, sizeof command) > 0)
         continue;
-    if (command == UNNAMED) end_all(find_unnamed(variable));
-    if (command > 0) end_all((struct pids){{command}, 1});
+    if (command == UNNAMED) end_all(find_unnamed(variable), variable);
+    if (command > 0) end_all((struct pids){{command}, 1}, variable);
     _exit(0);
 }
 

@@ -14,9 +14,9 @@ struct warden {
     int fd; /* a socket, whose closing tells the warden of our end */
 };
 
-/* Starts the warden, before the command. `variable` is a NAME=VALUE that only the command will
- * have, and identifies it if we are killed before warden_entrust(). Returns an exit code, and
- * leaves `w` as it is if that is not CLI_OK. */
+/* Starts the warden, before the command. `variable` is a NAME=VALUE that only the command and its
+ * descendants will have. It identifies the orphans among them, and the command if we are killed
+ * before warden_entrust(). Returns an exit code, and leaves `w` as it is if that is not CLI_OK. */
 int warden_start(struct warden *w, const char *variable, struct errmsg *em);
 
 /* Names the command, once it runs. */

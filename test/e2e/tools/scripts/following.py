@@ -98,6 +98,35 @@ def a_killed_lock_ends_its_command_and_all_that_it_has_started(folder):
     until(lambda: not any(map(runs, started_by_it)), "the end of all processes")
 
 
+def a_killed_lock_ends_its_orphans_and_no_other_process(folder):
+    m = Member(folder).start()
+    lock = f"etcd-ctl --endpoints={m.endpoint} {' '.join(PATIENCE)} lock"
+    Path(folder, "sleeper").write_text("echo $$ >$1.new; mv $1.new $1; exec sleep 600 >&- 2>&-")
+    # The first two have the lock's key or all of its environment, as unrelated processes can.
+    holder = holding(m, f"""
+        (env -i PATH="$PATH" ETCD_LOCK_KEY=$ETCD_LOCK_KEY sh sleeper same_key &)
+        (setsid sh sleeper other_session &)
+        (sh sleeper orphan &)
+        {lock} inner -- sh -c '(sh sleeper nested &)'
+        trap 'echo passed on' USR1; trap '(sh sleeper late &); exit' TERM
+        echo started; sleep 600 & wait; wait""")
+
+    def pid_of(name):
+        until(Path(folder, name).exists, name)
+        return int(Path(folder, name).read_text())
+
+    spared = [pid_of("same_key"), pid_of("other_session")]
+    ended = [pid_of("orphan"), pid_of("nested"), *set(children(holder.child.pid)) - set(spared)]
+    try:
+        holder.child.kill()
+        ended.append(pid_of("late"))
+        until(lambda: not any(map(runs, ended)), "the end of the orphans and of the warden")
+        expect([*filter(runs, spared)], spared)
+    finally:
+        for pid in filter(runs, spared + ended):
+            os.kill(pid, signal.SIGKILL)
+
+
 def a_lock_that_is_killed_at_once_ends_its_command(folder):
     """The lock is held up after each start of a process, so it cannot name it to the warden."""
     needs_strace()
@@ -329,6 +358,7 @@ def add(tap):
                  the_lineage_after_a_shorter_identity_does_not_count,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
                  a_killed_lock_ends_its_command_and_all_that_it_has_started,
+                 a_killed_lock_ends_its_orphans_and_no_other_process,
                  a_lock_that_is_killed_at_once_ends_its_command,
                  a_lock_that_ends_normally_leaves_only_what_its_command_left):
         tap.case("following: " + case.__name__.replace("_", " "), case)
