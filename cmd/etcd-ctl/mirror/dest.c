@@ -1,29 +1,43 @@
 /* What make-mirror must know of its destination: whether that is the source, and whether it has
  * been restored. A cluster ID shows neither. Two clusters have the same ID if they were
- * bootstrapped with the same flags, and a restore keeps it by default. */
+ * bootstrapped with the same flags, and a restore keeps it by default.
+ * doc/decisions/following.md explains the order of the checks. */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "../follow/follower.h"
 #include "../keys/call.h"
 #include "mirror.h"
 #include "os/seed.h"
+#include "pb/pack.h"
 
 enum { PROBE_TTL_S = 60 };
 
-/* Returns 1 if the source knows a lease that the destination has just granted, 0, or an error. */
-static int is_one_cluster(struct mirror *m)
+/* Whether the destination's keys are among the source's. Functions return this, or an error. */
+enum { APART, SAME, UNDECIDED };
+
+static struct ctl_rpc at_dest(const struct mirror *m)
 {
-    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    Etcdserverpb__LeaseTimeToLiveRequest find = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
-    Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    struct ctl_rpc dest = {.client = m->dest, .no_timeout = true};
-    struct ctl_rpc source = {.no_timeout = true};
-    grant.id = find.id = revoke.id = (int64_t)(os_seed() >> 1 | 1);
-    grant.ttl = PROBE_TTL_S;
-    if (ctl_call(m->ctl, &dest, &grant.base, m->em) == NULL) return dest.rc;
-    const Etcdserverpb__LeaseTimeToLiveResponse *r = ctl_call(m->ctl, &source, &find.base, m->em);
-    if (r == NULL) return source.rc;
-    if (ctl_call(m->ctl, &dest, &revoke.base, m->em) == NULL) return dest.rc;
-    return r->grantedttl > 0;
+    return (struct ctl_rpc){.client = m->dest, .no_timeout = true};
 }
+
+/* Forgets the error of a call that was not needed to succeed, and returns `result`. */
+static int tolerate(struct mirror *m, int result)
+{
+    ctl_forget_error(m->ctl, m->em);
+    return result;
+}
+
+/* Returns a pager of the keys that the source has under the destination's prefix. */
+static struct key_pager source_view(const struct mirror *m)
+{
+    struct key_pager source = mirror_keys(m, false, 0);
+    source.prefix = m->dest_prefix;
+    source.keys_only = true;
+    return source;
+}
+
+/* --- by reading ------------------------------------------------------------------------------- */
 
 /* Returns 1 if both open pagers begin with the same key, written at the same revision; 0; or an
  * error. In one cluster, that tells one namespace of a proxy from two. */
@@ -37,38 +51,159 @@ static int begin_alike(struct key_pager *a, struct key_pager *b, struct errmsg *
     return rc < 0 ? rc : bytes_eq(x.key, y.key) && x.mod_revision == y.mod_revision;
 }
 
-/* Reads the destination's keys through both connections. Returns as begin_alike(), or E_NOTFOUND if
- * there are none. */
+/* Compares the cluster IDs. An empty transaction needs no permission. */
+static int compare_ids(struct mirror *m)
+{
+    const Etcdserverpb__TxnRequest empty = ETCDSERVERPB__TXN_REQUEST__INIT;
+    struct ctl_rpc dest = at_dest(m);
+    struct key_pager source = source_view(m);
+    dest.repeats = true;
+    const Etcdserverpb__TxnResponse *r = ctl_call(m->ctl, &dest, &empty.base, m->em);
+    if (r == NULL) return dest.rc;
+    const int rc = key_pager_peek(&source, m->em);
+    if (rc < 0) return rc;
+    return r->header != NULL && r->header->cluster_id != source.cluster_id ? APART : UNDECIDED;
+}
+
+/* Reads the destination's keys through both connections. A restored copy of the source is SAME
+ * too. */
 static int compare_views(struct mirror *m)
 {
     struct key_pager dest = mirror_keys(m, true, 0);
-    struct key_pager source = mirror_keys(m, false, 0);
-    source.prefix = dest.prefix;
-    source.keys_only = dest.keys_only = true;
+    struct key_pager source = source_view(m);
+    dest.keys_only = true;
     int rc = key_pager_open(&dest, m->em);
     source.revision = dest.revision;
     if (rc == 0) rc = key_pager_open(&source, m->em);
     if (rc == 0) rc = begin_alike(&source, &dest, m->em);
     key_pager_close(&source);
     key_pager_close(&dest);
-    /* The source is at other revisions, or the destination's user may only write. */
-    if (rc != E_FUTURE_REV && rc != E_COMPACTED && rc != E_PERMISSION_DENIED) return rc;
+    if (rc == E_FUTURE_REV) return tolerate(m, APART);
+    if (rc == E_NOTFOUND) return UNDECIDED; /* both are empty */
+    if (rc != E_COMPACTED && rc != E_PERMISSION_DENIED) return rc > 0 ? SAME : rc;
     ctl_forget_error(m->ctl, m->em);
-    return 0;
+    return compare_ids(m);
+}
+
+/* --- by writing ------------------------------------------------------------------------------- */
+
+/* Makes the destination put the source's key `kv` again, with the value and lease that it has
+ * there. UNDECIDED: the user may not, or another client has changed the key meanwhile. */
+static int touch(struct mirror *m, const struct pb_kv *kv)
+{
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    struct ctl_rpc dest = at_dest(m);
+    struct pb_kv now;
+    put.key = pb_binary(kv->key);
+    put.ignore_value = put.ignore_lease = true;
+    const Etcdserverpb__PutResponse *r = ctl_call(m->ctl, &dest, &put.base, m->em);
+    if (dest.rc == E_PERMISSION_DENIED) return tolerate(m, UNDECIDED);
+    if (r == NULL && dest.rc != E_KEY_NOT_FOUND) return dest.rc;
+    ctl_forget_error(m->ctl, m->em);
+    const int rc = key_read(m->ctl, kv->key, 0, &now, m->em);
+    if (rc < 0) return rc;
+    if (now.mod_revision == kv->mod_revision) return APART;
+    if (r == NULL || r->header == NULL) return UNDECIDED;
+    return now.mod_revision == r->header->revision ? SAME : UNDECIDED;
+}
+
+static int touch_first_key(struct mirror *m)
+{
+    struct key_pager source = source_view(m);
+    struct pb_kv first;
+    int rc = key_pager_open(&source, m->em);
+    if (rc == 0) rc = key_pager_next(&source, &first, m->em);
+    if (rc == 0) rc = touch(m, &first);
+    key_pager_close(&source);
+    return rc == E_NOTFOUND ? UNDECIDED : rc;
+}
+
+/* Puts a key with a new name at the destination, looks for it at the source, and deletes it. If the
+ * mirror dies meanwhile, `lease` deletes it. */
+static int put_probe_key(struct mirror *m, int64_t lease)
+{
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__DeleteRangeRequest del = ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    struct ctl_rpc dest = at_dest(m);
+    struct pb_kv seen;
+    char name[sizeof "make-mirror-probe-0123456789abcdef"];
+    (void)snprintf(name, sizeof name, "make-mirror-probe-%016" PRIx64, os_seed());
+    buf_reset(&m->key);
+    if (buf_put_bytes(&m->key, m->dest_prefix) < 0 || buf_put_bytes(&m->key, bytes_str(name)) < 0)
+        return E_NOMEM;
+    put.key = del.key = pb_binary(buf_bytes(&m->key));
+    put.lease = lease;
+    if (ctl_call(m->ctl, &dest, &put.base, m->em) == NULL) return dest.rc;
+    const int rc = key_read(m->ctl, buf_bytes(&m->key), 0, &seen, m->em);
+    const Etcdserverpb__DeleteRangeResponse *r = ctl_call(m->ctl, &dest, &del.base, m->em);
+    if (rc < 0 || r == NULL) return rc < 0 ? rc : dest.rc;
+    if (seen.mod_revision > 0) return SAME;
+    if (r->deleted > 0) return APART;
+    return CLI_INVALID(m->em, "another client has deleted the key %s; try again", name);
+}
+
+/* Tells one namespace from two without changing a value. */
+static int look_for_own_write(struct mirror *m, int64_t lease)
+{
+    int rc = touch_first_key(m);
+    if (rc == UNDECIDED) rc = put_probe_key(m, lease);
+    if (rc < 0) errmsg_prefix(m->em, "cannot learn whether the destination is the source");
+    return rc;
+}
+
+/* --- by a lease ------------------------------------------------------------------------------- */
+
+/* Every user of etcd may use leases, but a gateway can refuse the calls. */
+static bool is_refused(const struct ctl_rpc *rpc)
+{
+    return rpc->code == GRPC_PERMISSION_DENIED || rpc->code == GRPC_UNIMPLEMENTED;
+}
+
+/* Decides with a lease of the destination, which the source knows only if both are one cluster.
+ * `views` is the result of compare_views(). */
+static int look_for_lease(struct mirror *m, int64_t lease, int views)
+{
+    Etcdserverpb__LeaseTimeToLiveRequest find = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    struct ctl_rpc source = {.no_timeout = true};
+    find.id = lease;
+    const Etcdserverpb__LeaseTimeToLiveResponse *r = ctl_call(m->ctl, &source, &find.base, m->em);
+    if (r == NULL && !is_refused(&source)) return source.rc;
+    ctl_forget_error(m->ctl, m->em);
+    if (r != NULL && r->grantedttl <= 0) return APART;
+    return r != NULL && views == SAME ? SAME : look_for_own_write(m, lease);
+}
+
+static int decide(struct mirror *m)
+{
+    Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    struct ctl_rpc dest = at_dest(m);
+    int rc = compare_views(m);
+    if (rc < 0 || rc == APART) return rc;
+    grant.id = revoke.id = (int64_t)(os_seed() >> 1 | 1);
+    grant.ttl = PROBE_TTL_S;
+    if (ctl_call(m->ctl, &dest, &grant.base, m->em) == NULL) {
+        if (!is_refused(&dest)) return dest.rc;
+        ctl_forget_error(m->ctl, m->em);
+        return look_for_own_write(m, 0);
+    }
+    rc = look_for_lease(m, grant.id, rc);
+    if (rc < 0) return rc;
+    (void)ctl_call(m->ctl, &dest, &revoke.base, m->em); /* or else it expires */
+    return tolerate(m, rc);
 }
 
 int mirror_check_loop(struct mirror *m)
 {
-    if (m->is_apart || m->v->once || !key_has_prefix(m->dest_prefix, m->v->prefix)) return 0;
-    int rc = compare_views(m);
-    if (rc == E_NOTFOUND) return 0;
-    if (rc > 0) rc = is_one_cluster(m); /* a restored copy of the source looks like it so far */
-    m->is_apart = rc == 0;
-    if (rc <= 0) return rc;
+    if (m->v->once || !key_has_prefix(m->dest_prefix, m->v->prefix)) return 0;
+    const int rc = decide(m);
+    if (rc != SAME) return rc;
     return CLI_INVALID(m->em, "the mirror would read its own writes, since both sides are one "
                               "cluster, as after a failover; correct the endpoints, or choose a "
                               "--dest-prefix outside --prefix");
 }
+
+/* --- restores --------------------------------------------------------------------------------- */
 
 bool mirror_dest_was_restored(struct mirror *m)
 {

@@ -43,8 +43,7 @@ static int flush(struct mirror *m, bool has_put)
 static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *r)
 {
     struct mirror *m = f->m;
-    int rc = mirror_check_loop(m);
-    if (rc < 0) return rc;
+    int rc = 0;
     if (r->events[0]->kv->mod_revision <= m->revision) { /* a notice has overtaken them */
         m->revision = r->events[0]->kv->mod_revision - 1;
         rc = mirror_save(m);

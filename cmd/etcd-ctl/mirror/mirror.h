@@ -49,7 +49,6 @@ struct mirror {
     struct mirror_lineages lineages;
     struct mirror_lineages saved_lineages; /* in the file beside the checkpoint */
     bool hides_lineage;                    /* the destination denies its status to this user */
-    bool is_apart; /* the destination's keys are known not to be among the source's */
 
     struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
 
@@ -103,8 +102,8 @@ int mirror_follow(struct mirror *m, int64_t until);
 
 /* --- dest.c --- */
 
-/* Fails with E_INVAL if the mirror would read its own writes. While the destination has no keys,
- * that cannot be told, so call this before each write. It is free once `is_apart` is set. */
+/* Fails with E_INVAL if the mirror would read its own writes. Call it before the first write. It
+ * may write to the destination itself, but changes no value. */
 int mirror_check_loop(struct mirror *m);
 /* Updates `lineages.dest`, and returns whether it was another one. A destination that does not
  * tell counts as unchanged. */

@@ -5,7 +5,7 @@ import shutil
 
 from cluster import Cluster, upstream
 from disks import copy_tree, revision
-from harness import BIN, DEADLINE_S, expect, expect_in, until
+from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from keys import fill
 from ports import free_port
 from raw import Raw, op_put
@@ -44,6 +44,40 @@ class Pair:
 
     def wait_for(self, expected):
         until(lambda: values(self.dest) == expected, f"the destination has {expected}")
+
+
+class Namespace(Member):
+    """A proxy that serves the keys of `server` under `prefix`."""
+
+    def __init__(self, folder, server, prefix):
+        os.makedirs(f"{folder}/{prefix}")
+        super().__init__(f"{folder}/{prefix}", f"--endpoints={server.endpoint}",
+                         f"--namespace={prefix}")
+        self.spawn()
+        until(lambda: "started gRPC proxy" in self.log(), "the proxy")
+
+    def command(self):
+        return [self.program, "grpc-proxy", "start", f"--listen-addr={self.endpoint}",
+                f"--data-dir={self.data}", *self.flags]
+
+
+ROOT_USER, WRITE_ONLY = "--user=root:secret", "--dest-user=writer:secret"
+
+
+def enable_auth(server, *writable):
+    """Adds root, and a user who may only write the keys that `writable` selects."""
+    for name in ("root", "writer"):
+        server.ctl("user", "add", f"{name}:secret")
+        server.ctl("role", "add", name)
+        server.ctl("user", "grant-role", name, name)
+    server.ctl("role", "grant-permission", "writer", "write", *writable)
+    server.ctl("auth", "enable")
+
+
+def stored(server, *fields):
+    """Returns those fields of each key of a server that has auth enabled."""
+    return [tuple(pair.get(field) for field in fields)
+            for pair in pairs(server.ctl(ROOT_USER, "export"))]
 
 
 def follows_revision_by_revision(folder):
@@ -295,28 +329,95 @@ def refusals_write_nothing(folder):
 def does_not_read_its_own_writes(folder):
     p = Pair(folder)
     p.dest = p.source
-    empty = Background(*p.command("--prefix=p/"))
-    until(lambda: "mvcc_watcher_total 1\n" in p.source.http("/metrics")[2], "the watch")
+    put(p.source, "p/deleted")
+    p.source.ctl("del", "p/deleted")
+    for flags in (("--prefix=p/",), ("--rev=2",)):
+        refused(1, "would read its own writes", *p.command(*flags))
     last = put(p.source, "p/a")
-    status, errors = empty.wait()
-    expect(status, 1)
-    expect_in("would read its own writes", errors)
     for flags in ((), ("--prefix=p/", p.checkpoint), ("--rev=2",)):
         refused(1, "would read its own writes", *p.command(*flags))
     expect((revision(p.source), p.source.ctl("lease", "list")), (last, "found 0 leases\n"))
     refused(1, "would read its own writes", *p.command("--prefix=p/", "--dest-prefix=p/copy/"))
-    expect(values(p.source), {"p/a": "v", "p/copy/a": "v"})
+    expect(values(p.source), {"p/a": "v"})
 
 
-def a_twin_of_the_source_is_another_cluster(folder):
-    """It has the same ID, keys and revisions."""
+def a_write_only_user_does_not_loop(folder, program=None):
+    """--rev would replay the old value, and the key that was deleted."""
+    p = Pair(folder, program=program)
+    p.dest = p.source
+    put(p.source, "p/a", "old")
+    put(p.source, "q/deleted")
+    p.source.ctl("del", "q/deleted")
+    lease = p.source.ctl("lease", "grant", "3600").split()[1]
+    p.source.ctl("put", "p/a", "new", f"--lease={lease}")
+    enable_auth(p.source, "p/", "r")
+    before = stored(p.source, "key", "value", "lease")
+    for flags in (("--prefix=p/",), ("--prefix=p/", "--rev=2"), ("--prefix=q/", "--rev=2"),
+                  ("--prefix=p/", "--dest-prefix=p/copy/")):
+        refused(1, "would read its own writes", *p.command(ROOT_USER, WRITE_ONLY, *flags))
+        expect(stored(p.source, "key", "value", "lease"), before)
+    refused(1, "cannot learn whether", *p.command(ROOT_USER, WRITE_ONLY, "--prefix=other/"))
+
+
+def a_write_only_user_mirrors_between_namespaces(folder):
+    """The first run finds no key, the second one that both have, and the third a new one."""
     p = Pair(folder)
-    put(p.source, "a")
+    server = p.source
+    p.source, p.dest = Namespace(folder, server, "a/"), Namespace(folder, server, "b/")
+    enable_auth(server, "b/", "--prefix")
+    keys = {}
+
+    def change(key, value):
+        server.ctl(ROOT_USER, "put", f"a/{key}", value)
+        keys.update({f"a/{key}": value, f"b/{key}": value})
+
+    for key in (None, "2", "1"):
+        if key:
+            change(key, "while stopped")
+        until(lambda: "mvcc_watcher_total 0\n" in server.http("/metrics")[2], "no watch")
+        mirror = Background(*p.command(ROOT_USER, WRITE_ONLY))
+        until(lambda: "mvcc_watcher_total 1\n" in server.http("/metrics")[2], "the watch")
+        change(key or "2", "while running")
+        until(lambda: dict(stored(server, "key", "value")) == keys, f"the keys are {keys}")
+        expect(mirror.stop(), (-15, ""))
+
+
+def a_write_only_user_mirrors_to_another_cluster(folder, program=None):
+    """The destination gets no write but those of the copy."""
+    p = Pair(folder, program=program)
+    for side in (p.source, p.dest):
+        put(side, "p/a", side.name)
+    enable_auth(p.dest, "p/", "--prefix")
+    mirrors_without_a_probe(p)
+
+
+def a_write_only_user_mirrors_to_a_twin(folder):
+    p = twins(folder, "p/a")
+    enable_auth(p.dest, "p/", "--prefix")
+    mirrors_without_a_probe(p)
+
+
+def mirrors_without_a_probe(p):
+    put(p.source, "p/b")
+    Background(*p.command("--prefix=p/", WRITE_ONLY))
+    until(lambda: len(stored(p.dest)) == 2, "the copy")
+    expect(stored(p.dest, "key", "mod_revision"), [("p/a", 3), ("p/b", 4)])
+
+
+def twins(folder, key):
+    """Returns a pair with the same ID, key and revisions."""
+    p = Pair(folder)
+    put(p.source, key)
     for side in (p.source, p.dest):
         side.stop()
     copy_tree(p.source.data, p.dest.data)
     for side in (p.source, p.dest):
         side.start()
+    return p
+
+
+def a_twin_of_the_source_is_another_cluster(folder):
+    p = twins(folder, "a")
     Background(*p.command())
     until(lambda: revision(p.dest) > 2, "the copy")
     put(p.source, "b")
@@ -394,12 +495,15 @@ def add(tap):
                  a_revision_is_split_only_if_it_is_too_large, a_limit_stops_a_running_mirror,
                  a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
                  once_waits_for_the_events_of_its_backlog, does_not_read_its_own_writes,
-                 a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again):
+                 a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again,
+                 a_write_only_user_does_not_loop, a_write_only_user_mirrors_between_namespaces,
+                 a_write_only_user_mirrors_to_another_cluster, a_write_only_user_mirrors_to_a_twin):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
     tap.long_case("mirror: a member that missed a restore causes no copy",
                   a_member_that_missed_a_restore_causes_no_copy)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
-                 a_revision_may_have_a_key_twice):
+                 a_revision_may_have_a_key_twice, a_write_only_user_does_not_loop,
+                 a_write_only_user_mirrors_to_another_cluster):
         tap.long_case(f"mirror: upstream: {case.__name__.replace('_', ' ')}", case, "ETCD_PEER")
     for case in (once_waits_for_the_events_of_its_backlog, a_checkpoint_resumes,
                  a_checkpoint_does_not_pass_a_failed_write):
