@@ -610,11 +610,12 @@ def counts(suite):
 
 @functools.cache
 def python_folder():
-    """A directory that has this interpreter as `python3`, and nothing else."""
+    """A directory that has the system's interpreter as `python3`, and nothing else. That is the
+    one whose modules `make deps` installs."""
     folder = tempfile.mkdtemp(prefix="etcd-python-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     os.chmod(folder, 0o755)
-    os.symlink(sys.executable, os.path.join(folder, "python3"))
+    os.symlink("/usr/bin/python3", os.path.join(folder, "python3"))
     return folder
 
 
@@ -622,7 +623,8 @@ def environment_for(options):
     found = {name: value for name, value in os.environ.items()
              if not (options.gate and SETTINGS.fullmatch(name))}
     found.update(CMOCKA_MESSAGE_OUTPUT="TAP", TZ="UTC", PYTHONPATH=os.path.join(HERE, "lib"))
-    # The suites start Python thousands of times, and a version manager's shim doubles that cost.
+    # The suites start Python thousands of times. A version manager's shim doubles that cost, and
+    # its interpreter is often built without optimizations.
     found["PATH"] = os.pathsep.join((python_folder(), found.get("PATH", os.defpath)))
     found.pop("PYTHONDONTWRITEBYTECODE", None)  # so does compiling the modules each time
     if len(found.get("TMPDIR", "")) > TMPDIR_LENGTH_MAX:
