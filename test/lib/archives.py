@@ -34,9 +34,8 @@ def extract(archive, directory):
     with tarfile.open(archive) as tar:
         for member in tar:
             path = os.path.join(directory, member.name)
-            if member.isdir():
-                os.makedirs(path, exist_ok=True)
-            else:
+            os.makedirs(path if member.isdir() else os.path.dirname(path), exist_ok=True)
+            if not member.isdir():
                 write_sparse(tar.extractfile(member), path)
                 os.utime(path, (member.mtime, member.mtime))
             os.chmod(path, member.mode)
