@@ -11,7 +11,14 @@ enum { COMPARE_RESULT = 1, COMPARE_TARGET = 2, COMPARE_KEY = 3, COMPARE_MOD_REVI
 enum { COMPARE_RANGE_END = 64 };
 enum { PUT = 2, DELETE = 3, TXN = 4 };
 enum { KEY = 1, VALUE = 2, LEASE = 3, IGNORE_LEASE = 6 };
-enum { HEADER = 1, HEADER_REVISION = 3, DELETED = 2, SUCCEEDED = 2, RESPONSES = 3 };
+enum {
+    HEADER = 1,
+    HEADER_CLUSTER_ID = 1,
+    HEADER_REVISION = 3,
+    DELETED = 2,
+    SUCCEEDED = 2,
+    RESPONSES = 3
+};
 
 enum { FRAMING_BYTES_MAX = 96 /* the tags, lengths and numbers of an operation */ };
 
@@ -122,11 +129,12 @@ static void count_one(struct bytes ops, struct pb_field response, int64_t revisi
 bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_unmet,
               void *arg)
 {
-    const int64_t revision =
-        (int64_t)pb_first(pb_first(response, HEADER).data, HEADER_REVISION).value;
+    const struct bytes header = pb_first(response, HEADER).data;
+    const int64_t revision = (int64_t)pb_first(header, HEADER_REVISION).value;
     struct pb_reader r = pb_reader_of(response);
     struct pb_field f = {.number = first_request(ops).number, .data = response};
     if (revision > counts->revision) counts->revision = revision;
+    counts->cluster_id = pb_first(header, HEADER_CLUSTER_ID).value;
     if (is_single(ops)) {
         count_one(ops, f, revision, counts, on_unmet, arg);
         return true;

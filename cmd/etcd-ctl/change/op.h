@@ -20,10 +20,11 @@ struct op {
 
 /* What the responses have reported. */
 struct op_counts {
-    uint64_t unmet;   /* operations whose own guard was false */
-    uint64_t deleted; /* keys */
-    int64_t revision; /* the highest */
-    int64_t before;   /* a revision just before the first change; 0: there was no response */
+    uint64_t unmet;      /* operations whose own guard was false */
+    uint64_t deleted;    /* keys */
+    int64_t revision;    /* the highest */
+    int64_t before;      /* a revision just before the first change; 0: there was no response */
+    uint64_t cluster_id; /* of the last response */
 };
 
 /* Returns the most bytes that op_put() appends. */

@@ -212,7 +212,11 @@ static int follow_for_ever(struct mirror *m)
     int rc = 0;
     while (rc == 0 && (rc = read_dest_revision(m)) == 0) {
         rc = mirror_follow(m, INT64_MAX);
-        if (m->dest_went_back) note_loss(m, "was restored, or went back to an earlier revision");
+        if (m->dest_went_back && rc == E_INVAL) {
+            m->copying = !only_follows(m->v); /* by the next run, since this one ends */
+        } else if (m->dest_went_back) {
+            note_loss(m, "was restored, or went back to an earlier revision");
+        }
         if (rc < 0 && m->copying) (void)mirror_save(m);
         if ((rc == E_COMPACTED || rc == E_FUTURE_REV) && m->v->delete_extra) {
             ctl_forget_error(m->ctl, m->em);

@@ -62,7 +62,8 @@ static int compare_ids(struct mirror *m)
     if (r == NULL) return dest.rc;
     const int rc = key_pager_peek(&source, m->em);
     if (rc < 0) return rc;
-    return r->header != NULL && r->header->cluster_id != source.cluster_id ? APART : UNDECIDED;
+    m->checked_id = r->header != NULL ? r->header->cluster_id : source.cluster_id;
+    return m->checked_id != source.cluster_id ? APART : UNDECIDED;
 }
 
 /* Reads the destination's keys through both connections. A restored copy of the source is SAME
@@ -73,6 +74,7 @@ static int compare_views(struct mirror *m)
     struct key_pager source = source_view(m);
     dest.keys_only = true;
     int rc = key_pager_open(&dest, m->em);
+    m->checked_id = dest.cluster_id;
     source.revision = dest.revision;
     if (rc == 0) rc = key_pager_open(&source, m->em);
     if (rc == 0) rc = begin_alike(&source, &dest, m->em);

@@ -27,16 +27,19 @@ struct following {
     uint64_t checked_ns; /* the last check of the destination's lineage */
 };
 
-/* Sends a revision, and checks that the destination's own revision has not fallen. */
+/* Sends a revision, and checks that the destination has the same ID, and that its own revision has
+ * not fallen. */
 static int flush(struct mirror *m, bool has_put)
 {
     struct op_counts *counts = &m->revisions.counts;
     counts->revision = 0;
     const int rc = writer_flush(&m->revisions);
     if (counts->revision == 0 || m->v->once) return rc; /* --once verifies */
-    m->dest_went_back |= counts->revision < m->dest_revision + has_put;
+    const bool is_other = counts->revision < m->dest_revision + has_put ||
+                          (m->checked_id != 0 && counts->cluster_id != m->checked_id);
     m->dest_revision = counts->revision;
-    return rc;
+    m->dest_went_back |= is_other;
+    return rc == 0 && is_other ? mirror_check_loop(m) : rc;
 }
 
 /* A response holds whole revisions. */
@@ -230,12 +233,14 @@ static int step(struct following *f)
 }
 
 /* A restore raises the revision by default, so the responses to writes do not show it. */
-static void check_lineage(struct following *f)
+static int check_lineage(struct following *f)
 {
     struct mirror *m = f->m;
-    if (m->v->once || m->trial != NULL || ctl_now_ns() - f->checked_ns < TICK_NS) return;
-    m->dest_went_back |= mirror_dest_was_restored(m);
+    if (m->v->once || m->trial != NULL || ctl_now_ns() - f->checked_ns < TICK_NS) return 0;
+    const bool is_other = mirror_dest_was_restored(m);
     f->checked_ns = ctl_now_ns();
+    m->dest_went_back |= is_other;
+    return is_other ? mirror_check_loop(m) : 0;
 }
 
 static int keep_following(struct following *f)
@@ -246,7 +251,7 @@ static int keep_following(struct following *f)
         rc = step(f);
         bool idle = rc == E_AGAIN;
         if (idle) rc = 0;
-        if (rc == 0) check_lineage(f);
+        if (rc == 0) rc = check_lineage(f);
         if (m->dest_went_back) break; /* before the checkpoint claims that it is complete */
         mirror_report(m);
         if (rc == 0 && m->v->once && ctl_now_ns() - f->heard_ns > m->timeout_ns) {

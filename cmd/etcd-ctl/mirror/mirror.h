@@ -37,6 +37,7 @@ struct mirror {
     struct bytes dest_prefix; /* replaces v->prefix */
     uint64_t timeout_ns;      /* of a request; 0: none */
     uint64_t source_id, dest_id;
+    uint64_t checked_id; /* of the destination at the last mirror_check_loop(); 0: there was none */
 
     int64_t revision;      /* of the source, up to which the destination is complete */
     bool copying;          /* the destination has only a part of `revision` so far */
@@ -102,8 +103,9 @@ int mirror_follow(struct mirror *m, int64_t until);
 
 /* --- dest.c --- */
 
-/* Fails with E_INVAL if the mirror would read its own writes. Call it before the first write. It
- * may write to the destination itself, but changes no value. */
+/* Fails with E_INVAL if the mirror would read its own writes. Call it before the first write, and
+ * whenever the destination has other data than before. It may write to the destination itself, but
+ * changes no value. */
 int mirror_check_loop(struct mirror *m);
 /* Updates `lineages.dest`, and returns whether it was another one. A destination that does not
  * tell counts as unchanged. */

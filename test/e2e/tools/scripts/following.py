@@ -3,7 +3,9 @@ import contextlib
 import filecmp
 import os
 import signal
+import socket
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from hazards_read import (Following, another_cluster, await_watchers, ctl, responses_of,
                           restore_and_catch_up, saved_in, start_with_a_new_lineage, started,
                           with_a_backup)
+from relay import Relay
 
 LINEAGE_QUERY = bytes.fromhex("0000000003 d07d01")  # gRPC's message with StatusRequest.history
 MALFORMED_QUERY = LINEAGE_QUERY[:-1] + b"\x80"
@@ -245,6 +248,30 @@ def a_watch_resumes_although_each_query_is_slow(folder):
     f.await_source()
 
 
+def a_destination_that_becomes_the_source_ends_the_mirror(folder, server):
+    """The next run copies the change that went astray."""
+    source, dest = (Member(tempfile.mkdtemp(dir=folder), name=name, program=server()).start()
+                    for name in ("source", "dest"))
+    for _ in range(3):  # so that its revision does not give it away
+        source.ctl("put", "p/a", "old")
+    relay = Relay(dest)
+    words = ["etcd-ctl", f"--endpoints={source.endpoint}", *PATIENCE, "make-mirror", relay.endpoint,
+             "--prefix=p/", "--checkpoint-file=position"]
+    mirror = Background(folder, words)
+    await_watchers(source, 1)
+    relay.member = source
+    for client in relay.clients:
+        with contextlib.suppress(OSError):
+            client.shutdown(socket.SHUT_RDWR)
+    source.ctl("put", "p/a", "new")
+    expect(mirror.child.wait(DEADLINE_S), 1, mirror.output())
+    expect_in("would read its own writes", mirror.output())
+    expect(revision(source) <= 6, True, "at most one write has gone astray")
+    relay.member = dest
+    Background(folder, words)
+    until(lambda: dest.ctl("get", "p/a") == "p/a\nnew\n", "the change")
+
+
 def a_stream_asks_for_the_lineage_once(folder):
     m = started(folder, "source")
     m.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
@@ -369,6 +396,10 @@ def add(tap):
                  a_lost_query_lets_no_change_pass, column)
         tap.long_case(f"following: {column}: an early notice moves no position",
                       an_early_notice_moves_no_position, column)
+    name = "following: a destination that becomes the source ends the mirror"
+    tap.case(name, a_destination_that_becomes_the_source_ends_the_mirror, lambda: None)
+    tap.long_case(f"{name}: upstream", a_destination_that_becomes_the_source_ends_the_mirror,
+                  upstream)
     tap.long_case("following: a large export streams", a_large_export_streams)
     command = ["lock", "l", "--ttl=3600", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; exec sleep 600"]
     for name, words in (("lock", ["lock", "l", "--ttl=3600"]), ("lock with a command", command),
