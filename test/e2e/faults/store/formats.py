@@ -7,7 +7,6 @@ import random
 import shutil
 import subprocess
 
-from cluster import release
 from harness import BIN, Member, expect, expect_in, tree, until
 from reformat import set_format
 from released import unpack
@@ -30,6 +29,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 POD = read(os.path.join(HERE, "../../../bench/pod.pb"))
 PODS = {f"/pod/{n}": POD for n in range(400)}
 SIZE = "etcd_mvcc_db_total_size_in_bytes"
+JSON_BYTES_IN_FORMAT_2 = 2228224  # with release 0.7.0 and --store-format=2
 
 
 def records(size, seed):
@@ -150,15 +150,12 @@ def a_restore_is_no_larger_than_in_format_2(folder):
 
 def json_fills_a_quota_no_sooner_than_in_format_2(folder):
     """Below half the quota, where LZ4 is the first choice. A stop commits the store."""
-    pairs, sizes = {f"/{n}": records(4500, n) for n in range(1000)}, []
-    for program, flags in ((release("0.7.0"), ["--store-format=2"]), (None, [])):
-        os.mkdir(here := f"{folder}/{len(sizes)}")
-        m = start_compressing(Member(here, *flags, program=program))
-        m.stop()
-        put_all(m.start(), pairs)
-        m.stop()
-        sizes.append(metric(m.start(), "etcd_mvcc_db_total_size_in_use_in_bytes"))
-    assert sizes[1] <= 1.05 * sizes[0], sizes
+    m = start_compressing(Member(folder))
+    m.stop()
+    put_all(m.start(), {f"/{n}": records(4500, n) for n in range(1000)})
+    m.stop()
+    size = metric(m.start(), "etcd_mvcc_db_total_size_in_use_in_bytes")
+    assert size <= 1.05 * JSON_BYTES_IN_FORMAT_2, size
 
 
 def a_restore_from_a_wal_or_a_directory_is_as_small(folder):
