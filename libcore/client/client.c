@@ -176,12 +176,19 @@ int client_status_set(struct client_status *st, int rc)
     return rc;
 }
 
+/* Upstream's gRPC proxy passes a member's error on with its text, but with the code Unknown. */
+static bool may_have_code(int rc, enum grpc_code code)
+{
+    return err_grpc_code(rc) == code ||
+           (code == GRPC_UNKNOWN && strncmp(err_text(rc), "etcdserver: ", 12) == 0);
+}
+
 int client_error(enum grpc_code code, struct bytes text)
 {
     if (code == GRPC_OK) return 0;
     for (int rc = -1; rc > -ERR_ORDINAL_END; rc--) {
         if (rc == E_AGAIN || rc == E_INTR || rc == E_EOF) continue; /* results of a wait */
-        if (err_grpc_code(rc) == code && bytes_eq(bytes_str(err_text(rc)), text)) return rc;
+        if (may_have_code(rc, code) && bytes_eq(bytes_str(err_text(rc)), text)) return rc;
     }
     if (code == GRPC_DEADLINE_EXCEEDED) return E_DEADLINE_EXCEEDED;
     return code == GRPC_UNAVAILABLE ? E_CLOSED : E_PROTO;

@@ -76,7 +76,8 @@ struct client_status {
 };
 
 /* Returns the row of base/err.def with this code and text, and otherwise E_DEADLINE_EXCEEDED for a
- * timeout, E_CLOSED for Unavailable, and E_PROTO for the rest. Returns 0 for OK. */
+ * timeout, E_CLOSED for Unavailable, and E_PROTO for the rest. Returns 0 for OK. The code Unknown
+ * matches every row whose text begins with "etcdserver: ". */
 int client_error(enum grpc_code code, struct bytes text);
 int client_status_error(const struct client_status *st);
 /* Sets `*st` to the code and text of `rc`, and returns `rc`. */

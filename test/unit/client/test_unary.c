@@ -126,6 +126,9 @@ static void knows_etcds_own_errors(void **state)
     assert_int_equal(k->st.code, GRPC_INVALID_ARGUMENT);
     client_status_text(&k->st, text, sizeof text);
     assert_string_equal(text, "etcdserver: key is not provided");
+    assert_int_equal(client_error(GRPC_UNKNOWN, bytes_str(text)), E_EMPTY_KEY);
+    assert_int_equal(client_error(GRPC_ABORTED, bytes_str(text)), E_PROTO);
+    assert_int_equal(client_error(GRPC_UNKNOWN, bytes_str(err_text(E_NOMEM))), E_PROTO);
     kit_free(k);
     fake_stop(f);
 }
