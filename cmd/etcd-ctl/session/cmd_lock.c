@@ -39,7 +39,7 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
 
 /* Waits for the command's end. What a signal has left of it must not continue once the next holder
  * has the lock. */
-static void await_command(struct supervisor *v, bool kills)
+static void await_command(struct supervisor *v, struct contender *c, bool kills)
 {
     struct session *s = v->session;
     while (descendants_reap(&v->descendants) && !(s->lost && kills)) {
@@ -47,6 +47,7 @@ static void await_command(struct supervisor *v, bool kills)
         cli_warn(&s->ctl->err, "session expired; the command continues without the "
                                "lock (--on-lost=ignore)");
     }
+    if (kills) contend_confirm(s, c);
     supervise_finish(v, s->lost && kills);
 }
 
@@ -57,8 +58,7 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
     int status = start_command(&v, s, c, call, em);
     if (status != CLI_OK) return contend_release(s, c, status, em);
     contend_guard(s, c);
-    await_command(&v, kills);
-    if (kills) contend_confirm(s, c);
+    await_command(&v, c, kills);
     const int end = v.descendants.status;
     if (end != 0) {
         child_describe_end(end, em);

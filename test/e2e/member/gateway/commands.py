@@ -230,14 +230,15 @@ def a_deleted_key_is_noticed_although_it_is_back_and_the_history_is_compacted(fo
 
 def a_deleted_key_fails_a_command_that_ends_before_the_watch_reports_it(folder):
     m = Member(folder).start()
-    holder = lock(m, "--", "sh", "-c", "echo $ETCD_LOCK_KEY; echo $$; exec sleep 3600")
-    key, pid = holder.line(), int(holder.line())
+    holder = lock(m, "--", "sh", "-c", f"echo $ETCD_LOCK_KEY; echo $$; {SCRIPT}")
+    key, pid, *left = holder.line(), *(int(holder.line()) for _ in range(3))
     holder.child.send_signal(signal.SIGSTOP)
     m.kill()  # the watch needs a new connection
     m.start()
     delete(m, key)
     os.kill(pid, signal.SIGKILL)
     expect(holder.end(signal.SIGCONT), deleted(key))
+    expect([pid for pid in left if exists(pid)], [])
     own = f'echo $ETCD_LOCK_KEY; exec {BIN}/etcd-ctl --endpoints={m.endpoint} del l/ --prefix'
     holder = lock(m, "--", "sh", "-c", own)
     key = holder.line()
