@@ -66,8 +66,8 @@ static int compare_ids(struct mirror *m)
     return m->checked_id != source.cluster_id ? APART : UNDECIDED;
 }
 
-/* Reads the destination's keys through both connections. A restored copy of the source is SAME
- * too. */
+/* Reads the destination's keys through both connections. Equal keys decide nothing: a restored copy
+ * of the source has them too, and so do two namespaces that one transaction has filled. */
 static int compare_views(struct mirror *m)
 {
     struct key_pager dest = mirror_keys(m, true, 0);
@@ -82,7 +82,7 @@ static int compare_views(struct mirror *m)
     key_pager_close(&dest);
     if (rc == E_FUTURE_REV) return tolerate(m, APART);
     if (rc == E_NOTFOUND) return UNDECIDED; /* both are empty */
-    if (rc != E_COMPACTED && rc != E_PERMISSION_DENIED) return rc > 0 ? SAME : rc;
+    if (rc != E_COMPACTED && rc != E_PERMISSION_DENIED) return rc > 0 ? UNDECIDED : rc;
     ctl_forget_error(m->ctl, m->em);
     return compare_ids(m);
 }
@@ -120,8 +120,8 @@ static int touch_first_key(struct mirror *m)
     return rc == E_NOTFOUND ? UNDECIDED : rc;
 }
 
-/* Puts a key with a new name at the destination, looks for it at the source, and deletes it. If the
- * mirror dies meanwhile, `lease` deletes it. */
+/* Puts a key with a new name at the destination, looks for it at the source at that revision, and
+ * deletes it. If the mirror dies meanwhile, `lease` deletes it. */
 static int put_probe_key(struct mirror *m, int64_t lease)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
@@ -135,13 +135,13 @@ static int put_probe_key(struct mirror *m, int64_t lease)
         return E_NOMEM;
     put.key = del.key = pb_binary(buf_bytes(&m->key));
     put.lease = lease;
-    if (ctl_call(m->ctl, &dest, &put.base, m->em) == NULL) return dest.rc;
-    const int rc = key_read(m->ctl, buf_bytes(&m->key), 0, &seen, m->em);
-    const Etcdserverpb__DeleteRangeResponse *r = ctl_call(m->ctl, &dest, &del.base, m->em);
-    if (rc < 0 || r == NULL) return rc < 0 ? rc : dest.rc;
-    if (seen.mod_revision > 0) return SAME;
-    if (r->deleted > 0) return APART;
-    return CLI_INVALID(m->em, "another client has deleted the key %s; try again", name);
+    const Etcdserverpb__PutResponse *r = ctl_call(m->ctl, &dest, &put.base, m->em);
+    if (r == NULL) return dest.rc;
+    const int64_t revision = r->header != NULL ? r->header->revision : 0;
+    int rc = key_read(m->ctl, buf_bytes(&m->key), revision, &seen, m->em);
+    if (rc == E_COMPACTED) rc = key_read(m->ctl, buf_bytes(&m->key), 0, &seen, m->em);
+    if (rc == 0 || rc == E_FUTURE_REV) rc = tolerate(m, seen.mod_revision > 0 ? SAME : APART);
+    return ctl_call(m->ctl, &dest, &del.base, m->em) == NULL ? dest.rc : rc;
 }
 
 /* Tells one namespace from two without changing a value. */
@@ -161,48 +161,59 @@ static bool is_refused(const struct ctl_rpc *rpc)
     return rpc->code == GRPC_PERMISSION_DENIED || rpc->code == GRPC_UNIMPLEMENTED;
 }
 
-/* Decides with a lease of the destination, which the source knows only if both are one cluster.
- * `views` is the result of compare_views(). */
-static int look_for_lease(struct mirror *m, int64_t lease, int views)
+/* Returns SAME if the source knows a lease of the destination, so that both are one cluster. */
+static int look_for_lease(struct mirror *m, int64_t lease)
 {
     Etcdserverpb__LeaseTimeToLiveRequest find = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
     struct ctl_rpc source = {.no_timeout = true};
     find.id = lease;
     const Etcdserverpb__LeaseTimeToLiveResponse *r = ctl_call(m->ctl, &source, &find.base, m->em);
-    if (r == NULL && !is_refused(&source)) return source.rc;
-    ctl_forget_error(m->ctl, m->em);
-    if (r != NULL && r->grantedttl <= 0) return APART;
-    return r != NULL && views == SAME ? SAME : look_for_own_write(m, lease);
+    if (r == NULL) return is_refused(&source) ? tolerate(m, UNDECIDED) : source.rc;
+    return r->grantedttl > 0 ? SAME : APART;
 }
 
-static int decide(struct mirror *m)
+/* Returns whether both sides are one cluster, or with `by_write` one namespace too. */
+static int decide_with_lease(struct mirror *m, bool by_write)
 {
     Etcdserverpb__LeaseGrantRequest grant = ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     Etcdserverpb__LeaseRevokeRequest revoke = ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     struct ctl_rpc dest = at_dest(m);
-    int rc = compare_views(m);
-    if (rc < 0 || rc == APART) return rc;
     grant.id = revoke.id = (int64_t)(os_seed() >> 1 | 1);
     grant.ttl = PROBE_TTL_S;
     if (ctl_call(m->ctl, &dest, &grant.base, m->em) == NULL) {
         if (!is_refused(&dest)) return dest.rc;
         ctl_forget_error(m->ctl, m->em);
-        return look_for_own_write(m, 0);
+        return by_write ? look_for_own_write(m, 0) : UNDECIDED;
     }
-    rc = look_for_lease(m, grant.id, rc);
+    int rc = look_for_lease(m, grant.id);
+    if (by_write && (rc == SAME || rc == UNDECIDED)) rc = look_for_own_write(m, grant.id);
     if (rc < 0) return rc;
     (void)ctl_call(m->ctl, &dest, &revoke.base, m->em); /* or else it expires */
     return tolerate(m, rc);
 }
 
-int mirror_check_loop(struct mirror *m)
+static int refuse_if_same(struct mirror *m, int rc)
 {
-    if (m->v->once || !key_has_prefix(m->dest_prefix, m->v->prefix)) return 0;
-    const int rc = decide(m);
-    if (rc != SAME) return rc;
+    if (rc != SAME) return rc < 0 ? rc : 0;
     return CLI_INVALID(m->em, "the mirror would read its own writes, since both sides are one "
                               "cluster, as after a failover; correct the endpoints, or choose a "
                               "--dest-prefix outside --prefix");
+}
+
+int mirror_check_loop(struct mirror *m)
+{
+    m->own_revision = 0;
+    if (m->v->once || !key_has_prefix(m->dest_prefix, m->v->prefix)) return 0;
+    const int rc = compare_views(m);
+    return refuse_if_same(m, rc == UNDECIDED ? decide_with_lease(m, true) : rc);
+}
+
+/* In one cluster, only the mirror's own write can have that revision. */
+int mirror_check_event(struct mirror *m, int64_t revision)
+{
+    if (revision != m->own_revision) return 0;
+    m->own_revision = INT64_MAX; /* two clusters in step would meet this at every write */
+    return refuse_if_same(m, decide_with_lease(m, false));
 }
 
 /* --- restores --------------------------------------------------------------------------------- */

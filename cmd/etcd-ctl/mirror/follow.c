@@ -25,12 +25,14 @@ struct following {
     struct follower source;
     uint64_t heard_ns, saved_ns;
     uint64_t checked_ns; /* the last check of the destination's lineage */
+    bool ends_with_put;  /* the revision that is being filled */
 };
 
 /* Sends a revision, and checks that the destination has the same ID, and that its own revision has
  * not fallen. */
-static int flush(struct mirror *m, bool has_put)
+static int flush(struct following *f, int64_t revision, bool has_put)
 {
+    struct mirror *m = f->m;
     struct op_counts *counts = &m->revisions.counts;
     counts->revision = 0;
     const int rc = writer_flush(&m->revisions);
@@ -39,6 +41,10 @@ static int flush(struct mirror *m, bool has_put)
                           (m->checked_id != 0 && counts->cluster_id != m->checked_id);
     m->dest_revision = counts->revision;
     m->dest_went_back |= is_other;
+    /* After a deletion that found no key, the response has the revision of another's write. */
+    if (f->ends_with_put && m->own_revision <= revision &&
+        counts->cluster_id == f->source.cluster_id)
+        m->own_revision = counts->revision;
     return rc == 0 && is_other ? mirror_check_loop(m) : rc;
 }
 
@@ -55,14 +61,15 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     bool has_put = false;
     for (size_t i = 0; i < r->n_events && rc == 0; i++) {
         const int64_t revision = r->events[i]->kv->mod_revision;
-        if (revision != open) rc = flush(m, has_put);
-        has_put = (has_put && revision == open) ||
-                  r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+        if (revision != open) rc = flush(f, open, has_put);
+        if (rc == 0) rc = mirror_check_event(m, revision);
+        f->ends_with_put = r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+        has_put = (has_put && revision == open) || f->ends_with_put;
         open = revision < f->until ? revision : f->until;
         if (revision > f->until) break;
         if (rc == 0) rc = mirror_add(m, r->events[i]);
     }
-    if (rc == 0) rc = flush(m, has_put);
+    if (rc == 0) rc = flush(f, open, has_put);
     if (rc == 0) m->revision = open;
     return rc;
 }

@@ -46,6 +46,8 @@ struct mirror {
     /* The source was restored or replaced, and --delete-extra has not copied it since. The
      * checkpoint keeps that, since the source's revision may pass the mirror's again. */
     bool source_went_back;
+    /* Of a put at a destination with the source's cluster ID, until the watch has passed it. */
+    int64_t own_revision;
     int64_t saved; /* the revision in the checkpoint file */
     struct mirror_lineages lineages;
     struct mirror_lineages saved_lineages; /* in the file beside the checkpoint */
@@ -107,6 +109,9 @@ int mirror_follow(struct mirror *m, int64_t until);
  * whenever the destination has other data than before. It may write to the destination itself, but
  * changes no value. */
 int mirror_check_loop(struct mirror *m);
+/* The same if the source's event at `revision` is the mirror's own write. A proxy's namespace can
+ * hide such a loop from the other check. */
+int mirror_check_event(struct mirror *m, int64_t revision);
 /* Updates `lineages.dest`, and returns whether it was another one. A destination that does not
  * tell counts as unchanged. */
 bool mirror_dest_was_restored(struct mirror *m);

@@ -49,10 +49,10 @@ class Pair:
 class Namespace(Member):
     """A proxy that serves the keys of `server` under `prefix`."""
 
-    def __init__(self, folder, server, prefix):
+    def __init__(self, folder, server, prefix, *flags, program=None):
         os.makedirs(f"{folder}/{prefix}")
         super().__init__(f"{folder}/{prefix}", f"--endpoints={server.endpoint}",
-                         f"--namespace={prefix}")
+                         f"--namespace={prefix}", *flags, program=program)
         self.spawn()
         until(lambda: "started gRPC proxy" in self.log(), "the proxy")
 
@@ -333,12 +333,55 @@ def does_not_read_its_own_writes(folder):
     p.source.ctl("del", "p/deleted")
     for flags in (("--prefix=p/",), ("--rev=2",)):
         refused(1, "would read its own writes", *p.command(*flags))
-    last = put(p.source, "p/a")
+    put(p.source, "p/a")
     for flags in ((), ("--prefix=p/", p.checkpoint), ("--rev=2",)):
         refused(1, "would read its own writes", *p.command(*flags))
-    expect((revision(p.source), p.source.ctl("lease", "list")), (last, "found 0 leases\n"))
+    expect(p.source.ctl("lease", "list"), "found 0 leases\n")
     refused(1, "would read its own writes", *p.command("--prefix=p/", "--dest-prefix=p/copy/"))
     expect(values(p.source), {"p/a": "v"})
+
+
+def a_namespace_hides_no_loop(folder):
+    """One side is a namespace, so the prefixes do not show that the keys overlap."""
+    p = Pair(folder)
+    server, namespace = p.source, Namespace(folder, p.source, "a/")
+    for key in "123":
+        put(server, f"a/{key}")
+    p.source, p.dest = namespace, server
+    refused(1, "would read its own writes", *p.command("--dest-prefix=a/"))
+    p.source, p.dest = server, namespace
+    refused(1, "would read its own writes", *p.command())
+
+
+def namespaces_that_look_alike_are_a_valid_pair(folder):
+    p = Pair(folder)
+    server = p.source
+    with Raw(server.endpoint) as raw:
+        raw.txn([], [op_put("a/k", "v"), op_put("b/k", "v")])
+    p.source, p.dest = Namespace(folder, server, "a/"), Namespace(folder, server, "b/")
+    Background(*p.command())
+    for value in "123":
+        put(p.source, "k", value)
+        p.wait_for({"k": value})
+
+
+def upstreams_proxies_start_it(folder):
+    """They report errors with the code Unknown. With leasing, a deletion counts no key."""
+    p = Pair(folder)
+    server = p.source
+    p.source = Namespace(folder, server, "a/", program=upstream())
+    for _ in range(5):
+        put(p.dest, "other")  # so the source lacks the destination's revision
+    leasing = Namespace(folder, server, "b/", "--experimental-leasing-prefix=owners/",
+                        program=upstream())
+    for prefix, dest in {"p/": p.dest, "q/": leasing}.items():
+        p.dest, p.file = dest, f"{folder}/checkpoint-{prefix[0]}"
+        mirror = Background(*p.command(f"--prefix={prefix}", f"--checkpoint-file={p.file}"))
+        until(lambda started=mirror: p.saved() or started.child.poll(), "the start")
+        expect(mirror.child.poll(), None)
+        put(p.source, f"{prefix}k")
+        until(lambda key=f"{prefix}k": p.dest.ctl("get", key, "--prefix"), "the copy")
+        expect(mirror.stop(), (-15, ""))
 
 
 def a_write_only_user_does_not_loop(folder, program=None):
@@ -496,9 +539,11 @@ def add(tap):
                  a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
                  once_waits_for_the_events_of_its_backlog, does_not_read_its_own_writes,
                  a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again,
+                 a_namespace_hides_no_loop, namespaces_that_look_alike_are_a_valid_pair,
                  a_write_only_user_does_not_loop, a_write_only_user_mirrors_between_namespaces,
                  a_write_only_user_mirrors_to_another_cluster, a_write_only_user_mirrors_to_a_twin):
         tap.case("mirror: " + case.__name__.replace("_", " "), case)
+    tap.long_case("mirror: it starts behind upstream's proxies", upstreams_proxies_start_it)
     tap.long_case("mirror: a member that missed a restore causes no copy",
                   a_member_that_missed_a_restore_causes_no_copy)
     for case in (once_writes_only_what_differs, a_checkpoint_resumes,
