@@ -47,7 +47,7 @@ static void await_command(struct supervisor *v, struct contender *c, bool kills)
         cli_warn(&s->ctl->err, "session expired; the command continues without the "
                                "lock (--on-lost=ignore)");
     }
-    if (kills) contend_confirm(s, c);
+    if (kills && !v->signaled) contend_confirm(s, c); /* a signal's grace period may be short */
     supervise_finish(v, s->lost && kills);
 }
 
