@@ -89,37 +89,6 @@ static int compare_views(struct mirror *m)
 
 /* --- by writing ------------------------------------------------------------------------------- */
 
-/* Makes the destination put the source's key `kv` again, with the value and lease that it has
- * there. UNDECIDED: the user may not, or another client has changed the key meanwhile. */
-static int touch(struct mirror *m, const struct pb_kv *kv)
-{
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    struct ctl_rpc dest = at_dest(m);
-    struct pb_kv now;
-    put.key = pb_binary(kv->key);
-    put.ignore_value = put.ignore_lease = true;
-    const Etcdserverpb__PutResponse *r = ctl_call(m->ctl, &dest, &put.base, m->em);
-    if (dest.rc == E_PERMISSION_DENIED) return tolerate(m, UNDECIDED);
-    if (r == NULL && dest.rc != E_KEY_NOT_FOUND) return dest.rc;
-    ctl_forget_error(m->ctl, m->em);
-    const int rc = key_read(m->ctl, kv->key, 0, &now, m->em);
-    if (rc < 0) return rc;
-    if (now.mod_revision == kv->mod_revision) return APART;
-    if (r == NULL || r->header == NULL) return UNDECIDED;
-    return now.mod_revision == r->header->revision ? SAME : UNDECIDED;
-}
-
-static int touch_first_key(struct mirror *m)
-{
-    struct key_pager source = source_view(m);
-    struct pb_kv first;
-    int rc = key_pager_open(&source, m->em);
-    if (rc == 0) rc = key_pager_next(&source, &first, m->em);
-    if (rc == 0) rc = touch(m, &first);
-    key_pager_close(&source);
-    return rc == E_NOTFOUND ? UNDECIDED : rc;
-}
-
 /* Puts a key with a new name at the destination, looks for it at the source at that revision, and
  * deletes it. If the mirror dies meanwhile, `lease` deletes it. */
 static int put_probe_key(struct mirror *m, int64_t lease)
@@ -144,11 +113,10 @@ static int put_probe_key(struct mirror *m, int64_t lease)
     return ctl_call(m->ctl, &dest, &del.base, m->em) == NULL ? dest.rc : rc;
 }
 
-/* Tells one namespace from two without changing a value. */
+/* Tells one namespace from two. */
 static int look_for_own_write(struct mirror *m, int64_t lease)
 {
-    int rc = touch_first_key(m);
-    if (rc == UNDECIDED) rc = put_probe_key(m, lease);
+    const int rc = put_probe_key(m, lease);
     if (rc < 0) errmsg_prefix(m->em, "cannot learn whether the destination is the source");
     return rc;
 }
@@ -212,8 +180,11 @@ int mirror_check_loop(struct mirror *m)
 int mirror_check_event(struct mirror *m, int64_t revision)
 {
     if (revision != m->own_revision) return 0;
-    m->own_revision = INT64_MAX; /* two clusters in step would meet this at every write */
-    return refuse_if_same(m, decide_with_lease(m, false));
+    const int rc = decide_with_lease(m, false);
+    /* Two clusters in step would get here at every write. After an error, as of a full destination
+     * that still takes deletions, the next put checks again. */
+    m->own_revision = rc < 0 ? 0 : INT64_MAX;
+    return rc < 0 && rc != E_INTR ? tolerate(m, 0) : refuse_if_same(m, rc);
 }
 
 /* --- restores --------------------------------------------------------------------------------- */

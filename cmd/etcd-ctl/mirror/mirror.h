@@ -106,8 +106,8 @@ int mirror_follow(struct mirror *m, int64_t until);
 /* --- dest.c --- */
 
 /* Fails with E_INVAL if the mirror would read its own writes. Call it before the first write, and
- * whenever the destination has other data than before. It may write to the destination itself, but
- * changes no value. */
+ * whenever the destination has other data than before. It may put and delete a key of its own at
+ * the destination. */
 int mirror_check_loop(struct mirror *m);
 /* The same if the source's event at `revision` is the mirror's own write. A proxy's namespace can
  * hide such a loop from the other check. */

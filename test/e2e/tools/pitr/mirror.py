@@ -8,7 +8,7 @@ from disks import copy_tree, revision
 from harness import BIN, DEADLINE_S, Member, expect, expect_in, until
 from keys import fill
 from ports import free_port
-from raw import Raw, op_put
+from raw import Raw, message, op_put
 from tool_runs import Background, member, pairs, put, refused, run, values
 
 
@@ -333,10 +333,11 @@ def does_not_read_its_own_writes(folder):
     p.source.ctl("del", "p/deleted")
     for flags in (("--prefix=p/",), ("--rev=2",)):
         refused(1, "would read its own writes", *p.command(*flags))
-    put(p.source, "p/a")
+    last = put(p.source, "p/a")
     for flags in ((), ("--prefix=p/", p.checkpoint), ("--rev=2",)):
         refused(1, "would read its own writes", *p.command(*flags))
     expect(p.source.ctl("lease", "list"), "found 0 leases\n")
+    expect([pair["mod_revision"] for pair in pairs(p.source.ctl("export"))], [last])
     refused(1, "would read its own writes", *p.command("--prefix=p/", "--dest-prefix=p/copy/"))
     expect(values(p.source), {"p/a": "v"})
 
@@ -403,7 +404,7 @@ def a_write_only_user_does_not_loop(folder, program=None):
 
 
 def a_write_only_user_mirrors_between_namespaces(folder):
-    """The first run finds no key, the second one that both have, and the third a new one."""
+    """The destination is empty for the first run only."""
     p = Pair(folder)
     server = p.source
     p.source, p.dest = Namespace(folder, server, "a/"), Namespace(folder, server, "b/")
@@ -457,6 +458,21 @@ def twins(folder, key):
     for side in (p.source, p.dest):
         side.start()
     return p
+
+
+def a_full_twin_still_gets_deletions(folder):
+    """The deletion has the revision of the mirror's put, and the check of that needs a lease."""
+    p = twins(folder, "p/a")
+    put(p.dest, "other")
+    Background(*p.command("--prefix=p/", "--dest-prefix=q/", "--rev=3"))
+    put(p.source, "p/b")
+    until(lambda: "q/b" in values(p.dest), "the copy")
+    with Raw(p.dest.endpoint) as raw:
+        member_id = raw.range("other").header[2]
+        alarm = message((1, 1), (2, member_id), (3, 1))  # activates NOSPACE
+        expect(raw.call("/etcdserverpb.Maintenance/Alarm", alarm).code, 0)
+    p.source.ctl("del", "p/b")
+    until(lambda: "q/b" not in values(p.dest), "the deletion")
 
 
 def a_twin_of_the_source_is_another_cluster(folder):
@@ -539,6 +555,7 @@ def add(tap):
                  a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
                  once_waits_for_the_events_of_its_backlog, does_not_read_its_own_writes,
                  a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again,
+                 a_full_twin_still_gets_deletions,
                  a_namespace_hides_no_loop, namespaces_that_look_alike_are_a_valid_pair,
                  a_write_only_user_does_not_loop, a_write_only_user_mirrors_between_namespaces,
                  a_write_only_user_mirrors_to_another_cluster, a_write_only_user_mirrors_to_a_twin):
