@@ -3,6 +3,7 @@ import http.client
 import json
 import signal
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 
 from corrections import corrects, judge
 from harness import DEADLINE_S, expect, expect_in, until
@@ -18,8 +19,11 @@ def post(connection, path, body):
 
 
 def outcome(action):
+    """Python 3.13 leaves an EPIPE in OpenSSL's queue of errors, and reports it again for the
+    thread's next read of any connection. So each action gets a thread."""
     try:
-        return action()
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(action).result()
     except (ssl.SSLError, ConnectionError, http.client.HTTPException):
         return b""
 
