@@ -1,6 +1,7 @@
 """Positions, held output and locks, beyond the cells of hazards_read.py."""
 import contextlib
 import filecmp
+import json
 import os
 import signal
 import socket
@@ -259,14 +260,17 @@ def a_destination_that_becomes_the_source_ends_the_mirror(folder, server):
              "--prefix=p/", "--checkpoint-file=position"]
     mirror = Background(folder, words)
     await_watchers(source, 1)
-    relay.member = source
-    for client in relay.clients:
+    relay.member, old = source, relay.clients.copy()
+    for client in old:
         with contextlib.suppress(OSError):
             client.shutdown(socket.SHUT_RDWR)
+    # A write on the old connection would end the mirror for another reason.
+    until(lambda: len(relay.clients) > len(old), "a new connection")
     source.ctl("put", "p/a", "new")
     expect(mirror.child.wait(DEADLINE_S), 1, mirror.output())
     expect_in("would read its own writes", mirror.output())
-    expect(revision(source) <= 6, True, "at most one write has gone astray")
+    version = json.loads(source.ctl("get", "p/a", "-w", "json"))["kvs"][0]["version"]
+    expect(version <= 5, True, f"at most one write has gone astray, but the version is {version}")
     relay.member = dest
     Background(folder, words)
     until(lambda: dest.ctl("get", "p/a") == "p/a\nnew\n", "the change")
