@@ -43,13 +43,6 @@ def last_release():
     return os.path.join(os.environ["RELEASES"], "etcd-server")
 
 
-def release(version):
-    """The same for a case that needs the traits of that version, and ends with the next release."""
-    printed = subprocess.check_output([last_release(), "--version"], text=True)
-    harness.expect_in(f" {version}", printed, "the last release has changed; delete this case")
-    return last_release()
-
-
 def flavour(suffix):
     """Returns the server of another build: "address-undefined", "thread" or "failpoints"."""
     if suffix == "failpoints" and harness.SANITIZED:

@@ -3,7 +3,7 @@ import json
 import os
 from pathlib import Path
 
-from cluster import QUICK_ELECTIONS, READY, Cluster, release, upstream
+from cluster import QUICK_ELECTIONS, READY, Cluster, upstream
 from corrections import corrects, judge
 from divergence import backup, restore
 from empty import FORCE, cover, expect_end_for_the_volume, expect_logged, wipe
@@ -142,15 +142,15 @@ def a_supervisor_forces_again(folder):
     expect(member_count(first.start()), 1)
 
 
-def an_earlier_cluster_is_forced(folder, earlier):
+def a_cluster_of_upstreams_is_forced(folder):
     """A member was replaced, but a forced start would also have removed the second founder."""
     cluster = Cluster(folder, LAX, "--initial-cluster-token=own", *QUICK_ELECTIONS,
-                      programs=[earlier()] * 3).start()
+                      programs=[upstream()] * 3).start()
     survivor, _, replaced = cluster.members
     survivor.insist("member", "remove", replaced.hex_id)
     replaced.kill()
     cluster.members.remove(replaced)
-    cluster.add(program=earlier()).start()
+    cluster.add(program=upstream()).start()
     survivor.insist("put", "a", "kept")
     for member in cluster.members:
         member.kill()
@@ -168,9 +168,6 @@ def register(tap):
             ("the third is upstream's", two_start_without_their_volumes, upstream),
             ("the third was restored", the_third_was_restored),
             ("no vote for an empty member of upstream's", no_vote_for_an_empty_upstream),
-            ("the flag is left from 0.7.0", the_flag_is_forgotten, lambda: release("0.7.0")),
             ("the flag is left from upstream", the_flag_is_forgotten, upstream),
-            ("a cluster of 0.7.0 is forced", an_earlier_cluster_is_forced,
-             lambda: release("0.7.0")),
-            ("a cluster of upstream's is forced", an_earlier_cluster_is_forced, upstream)):
+            ("a cluster of upstream's is forced", a_cluster_of_upstreams_is_forced)):
         tap.long_case(f"starts: {name}", *case)

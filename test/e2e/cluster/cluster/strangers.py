@@ -3,7 +3,7 @@ import contextlib
 import http.server
 import threading
 
-from cluster import QUICK_ELECTIONS, READY, Cluster, ClusterMember, release, upstream
+from cluster import QUICK_ELECTIONS, READY, Cluster, ClusterMember, upstream
 from corrections import corrects, judge
 from harness import expect, tree, until
 from rejoin import expect_back, expect_idle, listed, started, waits_for, wipe
@@ -66,17 +66,17 @@ def upstream_reports_a_removal(folder):
     expect("permanently removed" in removed.log(), True, removed.log())
 
 
-def a_copy_takes_no_place(folder, program=lambda: None):
+def a_copy_takes_no_place(folder):
     """It has the member's name and peer URL, but listens elsewhere."""
     cluster = started(folder)
     real = cluster.followers()[0]
     witness = cluster.others(real)[0]
     before = listed(witness)
     real.kill()
-    copy = ClusterMember(cluster, real.name, program(), ())
+    copy = ClusterMember(cluster, real.name, None, ())
     copy.data, copy.log_path = f"{folder}/copy", f"{folder}/copy.log"
     copy.advertised_port = real.advertised_port
-    waits_for(copy.spawn(), "working" if program() else "elsewhere")
+    waits_for(copy.spawn(), "elsewhere")
     witness.await_ticks(70)
     expect_idle(copy)
     expect(listed(witness), before)
@@ -86,19 +86,7 @@ def a_copy_takes_no_place(folder, program=lambda: None):
     expect((tree(copy.data), READY in copy.log()), ({}, False))
 
 
-def an_earlier_release_rejoins(folder):
-    """Its lobby has no nonce."""
-    cluster = started(folder)
-    member = cluster.followers()[0]
-    old = wipe(member)
-    member.program = release("0.7.0")
-    expect_back(cluster, member.spawn(), old)
-
-
 def register(tap):
     tap.case("strangers: a web server removes nobody", a_web_server_removes_nobody)
     tap.case("strangers: a copy takes no member's place", a_copy_takes_no_place)
     tap.long_case("strangers: upstream reports a removal", upstream_reports_a_removal)
-    tap.long_case("strangers: nor does a copy that runs 0.7.0", a_copy_takes_no_place,
-                  lambda: release("0.7.0"))
-    tap.long_case("strangers: a member that runs 0.7.0 rejoins", an_earlier_release_rejoins)

@@ -2,7 +2,7 @@
 import shutil
 
 import resolver
-from cluster import READY, last_release, upstream
+from cluster import READY, upstream
 from harness import expect, until
 from hosts import await_cluster, members
 from resolver import DOMAIN
@@ -74,11 +74,11 @@ def version_and_hash_of_a_missing_member(folder):
         until(lambda f=failure: any(has_logged(m, f, MISDIRECTED) for m in cluster), failure)
 
 
-def late_founder_beside(folder, program):
-    """Such members ignore the addressee. They answer queries, also for versions and hashes."""
+def late_founder_beside_upstream(folder):
+    """Its members ignore the addressee. They answer queries, also for versions and hashes."""
     *others, late = cluster = pods(folder, 3, "--feature-gates=InitialCorruptCheck=true")
     for m in others:
-        m.program = program
+        m.program = upstream()
     await_cluster([m.spawn() for m in others])
     late.start().stop()
     late.start()
@@ -91,7 +91,4 @@ def add(tap):
              wiped_member_asks_itself)
     tap.case("a waiting founder does not answer for a missing one", founder_is_missing)
     tap.case("a member gives no version or hash for another", version_and_hash_of_a_missing_member)
-    tap.long_case("upstream's members answer requests that name them",
-                  lambda f: late_founder_beside(f, upstream()))
-    tap.long_case("so do those of the last release",
-                  lambda f: late_founder_beside(f, last_release()))
+    tap.long_case("upstream's members answer requests that name them", late_founder_beside_upstream)

@@ -7,7 +7,7 @@ import subprocess
 
 import lag
 from bad_disk import fault, with_shim
-from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, release, upstream
+from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
 from disks import copy_tree, copy_without_ballast, logged
 from handover import go_on
 from harness import BIN, DEADLINE_S, Member, Skip, expect, expect_in, until
@@ -27,7 +27,6 @@ from sample import (
     utl,
     wait_for_format,
 )
-from workload import CONTENDED, Workload
 
 KEEPS = "the store keeps its format for now"
 MB = 1 << 20
@@ -260,29 +259,6 @@ def a_mixed_cluster_agrees_on_compressed_values(folder):
     go_on(cluster, upstream())
 
 
-def a_cluster_of_0_7_0_rolls_forward_and_back_under_load(folder):
-    """Its members have one format each, and keep that setting until they roll back."""
-    theirs, ours = release("0.7.0"), Member(folder).program
-    cluster = Cluster(folder, programs=[theirs] * 3)
-    for number, m in enumerate(cluster.members, 1):
-        m.env["ETCD_STORE_FORMAT"] = str(number)
-    key, value = f"{CONTENDED}compressed", "text" * 500  # formats 2 and 3 compress it
-    cluster.start().leader().insist("put", key, input=value)
-    load = Workload(cluster)
-    for program in (ours, theirs):
-        for m in cluster.members:
-            load.wait_for_progress()
-            m.stop()
-            m.program = program
-            if program == theirs:
-                del m.env["ETCD_STORE_FORMAT"]
-            wait_for_format(m.start(), 3)
-            expect(m.insist("get", key, "--print-value-only"), value + "\n")
-    load.wait_for_progress()
-    load.finish()
-    cluster.expect_equal_hashes()
-
-
 def register(tap):
     for number in (1, 2):
         tap.case(f"conversion: a member serves while it converts format {number}",
@@ -300,5 +276,3 @@ def register(tap):
     ):
         tap.case("conversion: " + case.__name__.replace("_", " "), case)
     tap.long_case("upstream: a mixed cluster agrees", a_mixed_cluster_agrees_on_compressed_values)
-    tap.long_case("conversion: a cluster of 0.7.0 rolls forward and back under load",
-                  a_cluster_of_0_7_0_rolls_forward_and_back_under_load)

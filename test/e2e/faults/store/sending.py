@@ -5,7 +5,7 @@ import re
 import struct
 from collections.abc import Callable
 
-from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, ClusterMember, release, upstream
+from cluster import EARLY_SNAPSHOTS, SNAPSHOT_LAG, Cluster, ClusterMember, upstream
 from harness import Tap, expect, expect_in, until
 from lag import outrun, write
 from repair import REPAIRS, ROW, commit, meet_damage
@@ -79,10 +79,10 @@ def other_settings_get_bbolt(folder: str, flag: str) -> None:
     expect_caught_up(cluster, behind)
 
 
-def other_programs_get_and_send_bbolt(folder: str, program: Callable[[], str], sends: bool) -> None:
-    programs = [program(), program(), None] if sends else [None, None, program()]
+def upstream_gets_and_sends_bbolt(folder: str, sends: bool) -> None:
+    programs = [upstream(), upstream(), None] if sends else [None, None, upstream()]
     cluster, behind = with_one_behind(folder, programs=programs)
-    if not sends and program is upstream:
+    if not sends:
         behind.start()
         until(lambda: "applied snapshot" in behind.log(), "upstream installs a store")
     else:
@@ -176,10 +176,6 @@ def a_sender_learns_of_a_value_that_does_not_decompress(folder: str) -> None:
     expect_caught_up(cluster, behind.wait_ready())
 
 
-def release_0_7() -> str:
-    return release("0.7.0")
-
-
 def register(tap: Tap) -> None:
     def name(case: Callable[..., None]) -> str:
         return "sending: " + case.__name__.replace("_", " ")
@@ -198,7 +194,6 @@ def register(tap: Tap) -> None:
         tap.long_case(name(case), case)
     for flag in ("--store-compression=none", "--quota-backend-bytes=99000000"):
         tap.long_case(f"{name(other_settings_get_bbolt)} ({flag})", other_settings_get_bbolt, flag)
-    for program in (upstream, release_0_7):
-        for sends, role in enumerate(("receives", "sends")):
-            tap.long_case(f"{name(other_programs_get_and_send_bbolt)} ({program.__name__} {role})",
-                          other_programs_get_and_send_bbolt, program, bool(sends))
+    for sends, role in enumerate(("receives", "sends")):
+        tap.long_case(f"{name(upstream_gets_and_sends_bbolt)} (it {role})",
+                      upstream_gets_and_sends_bbolt, bool(sends))
