@@ -23,6 +23,7 @@ PURE_SYMBOLS = set("""
 memcpy memmove memset memcmp memchr strlen strcmp strncmp strnlen strchr strrchr strtoull strtoll snprintf
 vsnprintf __snprintf_chk __vsnprintf_chk __memcpy_chk __memmove_chk __memset_chk __stack_chk_fail qsort bsearch
 bcmp strtod sscanf __isoc99_sscanf __strcpy_chk strspn strcspn strcasecmp strncasecmp strstr
+memmem fnmatch
 assert_failed failpoint_hit failpoint_delays _GLOBAL_OFFSET_TABLE_ __tls_get_addr
 __cpu_model __cpu_indicator_init getauxval
 SHA1_Init SHA1_Update SHA1_Final EVP_EncodeBlock EVP_DecodeBlock OPENSSL_hexchar2int

@@ -37,9 +37,7 @@ static bool is_sibling(struct bytes prefix, struct bytes key)
 
 static bool is_filtered(const struct plan_rules *r, struct bytes key)
 {
-    const struct bytes name = names_after(r->prefix, key);
-    return names_excluded(&r->filter, name) ||
-           (r->filter.skips_invalid && names_check_path(name, NULL) < 0);
+    return keytext_spares(&r->filter, keytext_name(r->prefix, key));
 }
 
 static bool is_of_own_lock(const struct pb_kv *kv)

@@ -9,7 +9,7 @@
 #define ETCD_CTL_CHANGE_PLAN_H
 
 #include "../keys/sort.h"
-#include "../transfer/names.h"
+#include "keytext/exclude.h"
 #include "offline/keys/diff.h"
 #include "writer.h"
 
@@ -41,16 +41,16 @@ enum plan_empty {
 };
 
 struct plan_rules {
-    struct bytes prefix;       /* of the destination */
-    struct name_filter filter; /* names that are neither written nor deleted */
-    bool holds;                /* nothing is written before plan_finish() */
-    bool compares;             /* only differences are written */
-    bool deletes;              /* stored keys that the source lacks are deleted */
-    bool names_deletions;      /* the source lists the keys to delete */
-    bool dry_run;              /* the changes are listed, and not made */
-    bool lists;                /* the changes are listed once they are made */
-    bool catches_signals;      /* a signal first lets the plan report; see signals.h */
-    bool keep_leased;          /* a stored key that has a lease stays, and keeps the lease */
+    struct bytes prefix;          /* of the destination */
+    struct keytext_filter filter; /* names that are neither written nor deleted */
+    bool holds;                   /* nothing is written before plan_finish() */
+    bool compares;                /* only differences are written */
+    bool deletes;                 /* stored keys that the source lacks are deleted */
+    bool names_deletions;         /* the source lists the keys to delete */
+    bool dry_run;                 /* the changes are listed, and not made */
+    bool lists;                   /* the changes are listed once they are made */
+    bool catches_signals;         /* a signal first lets the plan report; see signals.h */
+    bool keep_leased;             /* a stored key that has a lease stays, and keeps the lease */
     enum plan_guard guard;
     enum plan_leases leases;
     enum plan_empty on_empty;

@@ -2,9 +2,9 @@
  * directory, the listing continues after its last possible key. */
 #include <ctype.h>
 
-#include "../transfer/names.h"
 #include "base/text.h"
 #include "call.h"
+#include "keytext/name.h"
 #include "pager.h"
 #include "pb/wire.h"
 
@@ -21,7 +21,7 @@ static int next_name(struct key_pager *p, struct bytes *name, struct errmsg *em)
     const size_t skip = p->prefix.len;
     struct pb_kv kv;
     int rc = key_pager_next(p, &kv, em);
-    if (rc == 0 && kv.key.len == skip && names_is_directory(kv.key))
+    if (rc == 0 && kv.key.len == skip && keytext_is_directory(kv.key))
         rc = key_pager_next(p, &kv, em);
     if (rc < 0) return rc;
     *name = kv.key;
@@ -43,7 +43,7 @@ static int print_name(struct ctl *ctl, struct bytes name, bool null, struct errm
         } else {
             json_put_base64(&w, "key_b64", name);
         }
-        json_put_bool(&w, "dir", names_is_directory(name));
+        json_put_bool(&w, "dir", keytext_is_directory(name));
         cli_json_end(out, &w);
         return 0;
     }

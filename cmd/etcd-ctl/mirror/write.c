@@ -87,7 +87,7 @@ static int rename_key(struct mirror *m, struct bytes *key)
     if (!key_has_prefix(*key, m->v->prefix)) return E_PROTO;
     buf_reset(&m->key);
     int rc = buf_put_bytes(&m->key, m->dest_prefix);
-    if (rc == 0) rc = buf_put_bytes(&m->key, names_after(m->v->prefix, *key));
+    if (rc == 0) rc = buf_put_bytes(&m->key, keytext_name(m->v->prefix, *key));
     *key = buf_bytes(&m->key);
     return rc;
 }

@@ -23,8 +23,8 @@ int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void 
     while (rc == 0 && failure == 0 && (rc = key_pager_next(&pass, &kv, em)) == 0) {
         if (!key_has_prefix(kv.key, prefix)) {
             failure = E_PROTO;
-        } else if (!names_excluded(&job->v->filter, names_after(prefix, kv.key))) {
-            failure = each(arg, names_after(prefix, kv.key), kv.value, em);
+        } else if (!keytext_excludes(&job->v->filter, keytext_name(prefix, kv.key))) {
+            failure = each(arg, keytext_name(prefix, kv.key), kv.value, em);
         }
         if (failure < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(failure));
         if (failure < 0) key_blame(em, kv.key);
@@ -73,7 +73,7 @@ static const char *check_output(const struct export_values *v, struct cli_call *
     if ((v->dir.len > 0) + v->env + (v->get.null || v->get.escape || v->get.keys_only) > 1)
         return "`--dir` and `--env` cannot be combined with other output flags";
     if (v->allowed.count > 0 && !v->env) return "`--allow-name` needs `--env`";
-    if ((v->filter.excluded.count > 0 || v->filter.skips_invalid) && !has_names)
+    if ((v->excluded.count > 0 || v->filter.skips_invalid) && !has_names)
         return "`--exclude` and `--skip-invalid` need `--dir` or `--env`";
     return NULL;
 }
@@ -119,9 +119,11 @@ static int ctl_export(void *arg, struct cli_call *call, struct errmsg *em)
     if (problem == NULL) problem = check_sync(&v, *prefix);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     v.get.prefix = true;
-    int status = names_check_filter(&v.filter, em);
-    if (status == CLI_OK)
-        status = cli_get_request(&v.get, &(struct cli_words){prefix, 1}, &ctl->arena, &request, em);
+    v.filter.patterns = v.excluded.items;
+    v.filter.pattern_count = v.excluded.count;
+    v.filter.for_files = v.dir.len > 0;
+    if (keytext_check_filter(&v.filter, em) < 0) return CLI_BAD_ARGS;
+    int status = cli_get_request(&v.get, &(struct cli_words){prefix, 1}, &ctl->arena, &request, em);
     if (status != CLI_OK) return status;
     if (!v.env && v.dir.len == 0) return export_stream(ctl, call, &v.get, &request, em);
     job.keys.revision = request.revision;
@@ -149,8 +151,8 @@ static const struct cli_flag ROWS[] = {
      "print variables for: shell, systemd or docker", "shell systemd docker"},
     {"escape", CLI_BOOL, 0, AT(get.escape), NULL, "print KEY<tab>VALUE lines, as get --escape does",
      NULL},
-    {"exclude", CLI_LIST, 0, AT(filter.excluded), NULL,
-     "neither write nor delete names that match, such as .git, '*.bak' or 'tls/**/*.key'", NULL},
+    {"exclude", CLI_LIST, 0, AT(excluded), NULL,
+     "neither write nor delete names that match, such as '*.bak' or 'tls/**/*.key'", NULL},
     {"follow", CLI_BOOL, 0, AT(follow), NULL,
      "keep running, and update --dir whenever the keys change", NULL},
     {"keys-only", CLI_BOOL, 0, AT(get.keys_only), NULL, "omit the values", NULL},

@@ -6,7 +6,7 @@ struct import_values {
     struct cli_bulk_values bulk;
     struct plan_rules plan;
     struct bytes dir, env_format;
-    struct cli_words prefix_map;
+    struct cli_words prefix_map, excluded;
     bool refuse_unmapped, keep_unmapped, env, sync, atomic, allow_empty, allow_root, exit_code;
 };
 
@@ -49,8 +49,7 @@ static const char *check_map(const struct import_values *v)
 
 static const char *check_filter(const struct import_values *v)
 {
-    if (v->plan.filter.excluded.count > 0 && !has_names(v))
-        return "`--exclude` needs `--dir` or `--env`";
+    if (v->excluded.count > 0 && !has_names(v)) return "`--exclude` needs `--dir` or `--env`";
     if (v->plan.filter.skips_invalid && (v->dir.len == 0 || !v->sync))
         return "`--skip-invalid` needs `--dir` and `--sync`";
     return NULL;
@@ -114,6 +113,9 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
                           .atomic = v->atomic,
                           .skips_present = v->bulk.if_absent,
                           .reports_drift = v->exit_code};
+    o.plan.filter.patterns = v->excluded.items;
+    o.plan.filter.pattern_count = v->excluded.count;
+    o.plan.filter.for_files = o.dir != NULL;
     o.plan.holds = reads_whole(v);
     o.plan.compares = o.plan.deletes = v->sync;
     o.plan.on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_BAD_INPUT;
@@ -122,7 +124,7 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
     if (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")))
         o.file = cli_text(call->args.items[0]);
     int status = bulk_opts_of(&v->bulk, &(struct cli_words){NULL, 0}, "import", false, &o, em);
-    if (status == CLI_OK) status = names_check_filter(&v->plan.filter, em);
+    if (status == CLI_OK && keytext_check_filter(&o.plan.filter, em) < 0) status = CLI_BAD_ARGS;
     if (status == CLI_OK) status = bulk_env_dialect(v->env_format, &o.dialect, em);
     if (status == CLI_OK) status = bulk_parse_prefix_map(ctl, &v->prefix_map, &o, em);
     if (status == CLI_OK && has_names(v)) status = key_add_slash(ctl, &o.plan.prefix, em);
@@ -150,8 +152,8 @@ static const struct cli_flag ROWS[] = {
      "shell dotenv systemd docker"},
     {"escape", CLI_BOOL, 0, AT(bulk.escape), NULL,
      "read the output of get --escape instead of JSON", NULL},
-    {"exclude", CLI_LIST, 0, AT(plan.filter.excluded), NULL,
-     "neither write nor delete names that match, such as .git, '*.bak' or 'tls/**/*.key'", NULL},
+    {"exclude", CLI_LIST, 0, AT(excluded), NULL,
+     "neither write nor delete names that match, such as '*.bak' or 'tls/**/*.key'", NULL},
     {"exit-code", CLI_BOOL, 0, AT(exit_code), NULL,
      "with --sync --dry-run: exit with 1 if anything would change, and with 2 if a request fails",
      NULL},

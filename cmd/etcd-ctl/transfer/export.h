@@ -5,13 +5,13 @@
 
 #include "../keys/pager.h"
 #include "cli/kv.h"
-#include "names.h"
+#include "keytext/exclude.h"
 
 struct export_values {
     struct cli_get_values get;
     struct bytes dir, env_format;
-    struct cli_words allowed;
-    struct name_filter filter;
+    struct cli_words allowed, excluded;
+    struct keytext_filter filter;
     bool env, sync, follow, allow_empty, allow_root;
 };
 

@@ -27,8 +27,7 @@ void export_dir_init(struct export_dir *d, struct export_job *job)
 {
     const struct export_values *v = job->v;
     *d = (struct export_dir){.job = job,
-                             .tree = {.path = cli_text(v->dir), .warnings = &job->ctl->err},
-                             .git_warnings = &job->ctl->err};
+                             .tree = {.path = cli_text(v->dir), .warnings = &job->ctl->err}};
     export_list_init(&d->list, job->keys.prefix);
     if (v->sync || v->follow || job->command.count > 0) d->tree.list = &d->list;
 }
@@ -42,10 +41,7 @@ void export_dir_deinit(struct export_dir *d)
 static int check_name(struct export_dir *d, struct bytes name, struct errmsg *em)
 {
     const bool skips = d->job->v->filter.skips_invalid;
-    if (names_check_path(name, skips ? NULL : em) == 0) {
-        names_warn_of_git(&d->git_warnings, name);
-        return 1;
-    }
+    if (keytext_check_path(name, skips ? NULL : em) == 0) return 1;
     if (!skips) errmsg_advise(em, E_INVAL, "--skip-invalid skips such keys");
     return skips ? 0 : E_INVAL;
 }
@@ -205,7 +201,7 @@ static bool has_put_above(const struct map_bytes *changes, struct bytes name)
 
 static bool removes(const struct export_dir *d, struct bytes name, const struct export_change *c)
 {
-    return c->deleted && d->job->v->sync && names_check_path(name, NULL) == 0 &&
+    return c->deleted && d->job->v->sync && keytext_check_path(name, NULL) == 0 &&
            map_bytes_get(&d->list.entries, name) != NULL;
 }
 

@@ -13,7 +13,6 @@ struct export_dir {
     uint64_t key_count;      /* of the last export_dir_compare(), without the skipped ones */
     size_t kept_count; /* listed files that it has left without a key: those of excluded names */
     bool is_whole;     /* the files are those of one revision */
-    struct cli_out *git_warnings;
     struct errmsg strays_warned; /* the last warning about files without a key, or empty */
 };
 

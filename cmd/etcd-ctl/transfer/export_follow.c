@@ -141,8 +141,8 @@ static int take_event(struct delivery *f, const Mvccpb__Event *event)
 {
     const struct pb_kv kv = key_pair(event->kv);
     if (!key_has_prefix(kv.key, f->job->keys.prefix)) return E_PROTO;
-    struct bytes name = names_after(f->job->keys.prefix, kv.key);
-    if (names_excluded(&f->job->v->filter, name)) return 0;
+    struct bytes name = keytext_name(f->job->keys.prefix, kv.key);
+    if (keytext_excludes(&f->job->v->filter, name)) return 0;
     struct export_change *change = arena_new(&f->arena, sizeof *change);
     if (change == NULL) return E_NOMEM;
     *change = (struct export_change){event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE,

@@ -20,7 +20,7 @@ enum {
     MODE = 0644
 };
 
-static const char NEW_NAME[] = NAMES_RESERVED "new";
+static const char NEW_NAME[] = KEYTEXT_RESERVED "new";
 
 /* --- in memory -------------------------------------------------------------------------------- */
 
@@ -69,7 +69,7 @@ int export_list_add(struct export_list *l, struct bytes name)
         alloc_free(&os_heap, entry, entry_bytes(name));
         return E_NOMEM;
     }
-    l->file_count += !names_is_directory(name);
+    l->file_count += !keytext_is_directory(name);
     return put_record(l, ADD, name);
 }
 
@@ -77,7 +77,7 @@ int export_list_remove(struct export_list *l, struct bytes name)
 {
     struct export_entry *entry = map_bytes_remove(&l->entries, name);
     if (entry == NULL) return 0;
-    l->file_count -= !names_is_directory(name);
+    l->file_count -= !keytext_is_directory(name);
     int rc = put_record(l, REMOVE, name);
     alloc_free(&os_heap, entry, entry_bytes(name));
     return rc;
@@ -96,8 +96,9 @@ static int replay_record(struct export_list *l, uint8_t kind, struct bytes text)
 {
     if (kind == DUE || kind == DONE) return export_list_set_due(l, kind == DUE);
     const struct bytes path =
-        bytes_of(text.data, text.len - (text.len > 0 && names_is_directory(text)));
-    if ((kind != ADD && kind != REMOVE) || names_check_path(path, NULL) < 0) return E_INVAL;
+        bytes_of(text.data, text.len - (text.len > 0 && keytext_is_directory(text)));
+    if ((kind != ADD && kind != REMOVE) || keytext_check_path(path, NULL) < 0) return E_INVAL;
+    if (keytext_is_of_git(path)) return 0; /* release 0.8.0 wrote and listed such files */
     return kind == ADD ? export_list_add(l, text) : export_list_remove(l, text);
 }
 

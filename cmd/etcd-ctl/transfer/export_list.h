@@ -17,9 +17,11 @@
 #include "base/buf.h"
 #include "base/errmsg.h"
 #include "base/map.h"
-#include "names.h"
+#include "cli/cli.h"
+#include "cli/out.h"
+#include "keytext/name.h"
 
-#define EXPORT_LIST_NAME NAMES_RESERVED "list"
+#define EXPORT_LIST_NAME KEYTEXT_RESERVED "list"
 
 enum { EXPORT_LIST_BYTES_MAX = INT32_MAX };
 

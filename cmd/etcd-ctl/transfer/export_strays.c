@@ -30,10 +30,9 @@ static struct bytes name_of(const FTSENT *e)
     return bytes_str(e->fts_path + top->fts_pathlen - top->fts_namelen);
 }
 
-static bool is_skipped(const FTSENT *e, const struct name_filter *filter)
+static bool is_skipped(const FTSENT *e, const struct keytext_filter *filter)
 {
-    return strcmp(e->fts_name, ".git") == 0 || names_is_reserved(bytes_str(e->fts_name)) ||
-           names_excluded(filter, name_of(e));
+    return keytext_is_reserved(bytes_str(e->fts_name)) || keytext_excludes(filter, name_of(e));
 }
 
 static int take_entry(struct export_strays *s, const FTSENT *e, const struct export_list *list)
@@ -47,7 +46,7 @@ static int take_entry(struct export_strays *s, const FTSENT *e, const struct exp
 }
 
 int export_strays_find(struct export_strays *s, const char *path, const struct export_list *list,
-                       const struct name_filter *filter, struct errmsg *em)
+                       const struct keytext_filter *filter, struct errmsg *em)
 {
     char *const roots[] = {(char *)(uintptr_t)path, NULL};
     FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);

@@ -6,6 +6,7 @@
 
 #include "base/arena.h"
 #include "export_list.h"
+#include "keytext/exclude.h"
 
 struct export_strays {
     struct map_bytes names; /* the caller removes those that have a key */
@@ -19,7 +20,7 @@ void export_strays_deinit(struct export_strays *s);
  * to export or to git, or are in a directory that may not be read. A missing directory has none.
  * Errors, with the cause in `em`: those of the file system; E_NOMEM. */
 int export_strays_find(struct export_strays *s, const char *path, const struct export_list *list,
-                       const struct name_filter *filter, struct errmsg *em);
+                       const struct keytext_filter *filter, struct errmsg *em);
 
 /* Describes the files, of which there must be one, and what to do about them. */
 void export_strays_describe(const struct export_strays *s, const char *path, struct errmsg *em);

@@ -18,7 +18,7 @@
 enum {
     DIRECTORY_FLAGS = O_PATH | O_DIRECTORY | O_CLOEXEC,
     STAGED_BYTES = 4 * 1024 * 1024, /* from which on the staged files are written */
-    TEMP_NAME_BYTES = sizeof NAMES_RESERVED + 16
+    TEMP_NAME_BYTES = sizeof KEYTEXT_RESERVED + 16
 };
 
 /* Where the file of a key belongs. */
@@ -100,7 +100,7 @@ static int locate(struct export_tree *t, struct bytes name, bool creates, struct
     p->dir = fcntl(t->root, F_DUPFD_CLOEXEC, 0);
     int rc = result_of(p->dir);
     for (size_t at = 0; rc == 0 && p->dir >= 0; at = p->path_len + 1) {
-        const struct bytes part = names_part(name, at);
+        const struct bytes part = keytext_part(name, at);
         memcpy(p->name, part.data, part.len);
         p->name[part.len] = '\0';
         p->path_len = at + part.len;
@@ -143,7 +143,7 @@ int export_tree_check(struct export_tree *t, struct bytes name, bool spares_list
 
 static void name_temp(const struct export_tree *t, struct bytes name, char out[TEMP_NAME_BYTES])
 {
-    (void)snprintf(out, TEMP_NAME_BYTES, NAMES_RESERVED "%016" PRIx64,
+    (void)snprintf(out, TEMP_NAME_BYTES, KEYTEXT_RESERVED "%016" PRIx64,
                    map_hash_bytes(t->seed, name));
 }
 

@@ -4,7 +4,7 @@
  * A file is written under a temporary name, synced and then renamed. That is done for many files at
  * once, so that they share one sync.
  *
- * All names must have passed names_check_path(). Errors have their cause in `em` unless the code
+ * All names must have passed keytext_check_path(). Errors have their cause in `em` unless the code
  * says it all. One thread at a time. */
 #ifndef ETCD_CTL_EXPORT_TREE_H
 #define ETCD_CTL_EXPORT_TREE_H

@@ -19,11 +19,10 @@ struct walk {
         DIR *dir;
         size_t key_len; /* of what precedes the names in it */
         int data;       /* what its ..data links to; -1: it is not a mounted volume */
-    } levels[NAMES_DEPTH_MAX];
+    } levels[KEYTEXT_DEPTH_MAX];
     size_t depth;
     struct buf key, value;
     size_t prefix_len;
-    struct cli_out *warnings; /* NULL once .git has been reported */
     struct plan *plan;
     struct errmsg *em;
 };
@@ -37,7 +36,7 @@ static bool links_to(int parent, const char *name, const char *start, char targe
     target[len > 0 ? len : 0] = '\0';
     if (strncmp(target, start, strlen(start)) != 0) return false;
     const char *part = target + strlen(start);
-    return strchr(part, '/') == NULL && names_check_path(bytes_str(part), NULL) == 0;
+    return strchr(part, '/') == NULL && keytext_check_path(bytes_str(part), NULL) == 0;
 }
 
 /* Returns the directory that holds the files of a mounted volume, or -1. */
@@ -104,8 +103,8 @@ static int visit(struct walk *w, int parent, const char *name)
                                ? "symbolic links are not followed; skip it with --exclude, or "
                                  "import a copy made with `cp -rL`"
                                : "neither a regular file nor a directory; skip it with --exclude");
-    if (w->depth == NAMES_DEPTH_MAX) {
-        errmsg_set(w->em, "more than %d levels of directories", NAMES_DEPTH_MAX);
+    if (w->depth == KEYTEXT_DEPTH_MAX) {
+        errmsg_set(w->em, "more than %d levels of directories", KEYTEXT_DEPTH_MAX);
         return E_TOOBIG;
     }
     int rc = buf_put_u8(&w->key, '/');
@@ -117,12 +116,11 @@ static int take_entry(struct walk *w, const struct level *level, const char *nam
 {
     char target[PATH_MAX];
     const bool mounted = level->data >= 0;
-    if (names_is_reserved(bytes_str(name)) || (mounted && strncmp(name, "..", 2) == 0)) return 0;
+    if (keytext_is_reserved(bytes_str(name)) || (mounted && strncmp(name, "..", 2) == 0)) return 0;
     int rc = buf_put_str(&w->key, name);
     if (rc < 0) return rc;
     const struct bytes path = bytes_of(w->key.data + w->prefix_len, w->key.len - w->prefix_len);
-    if (names_excluded(&w->plan->rules.filter, path)) return 0;
-    names_warn_of_git(&w->warnings, path);
+    if (keytext_excludes(&w->plan->rules.filter, path)) return 0;
     if (mounted && links_to(dirfd(level->dir), name, "..data/", target))
         return visit(w, level->data, target + sizeof DATA);
     return visit(w, dirfd(level->dir), name);
@@ -148,8 +146,7 @@ int import_dir(const char *dir, struct plan *plan)
 {
     const struct bytes prefix = plan->rules.prefix;
     struct errmsg *em = plan->out.em;
-    struct walk w = {
-        .prefix_len = prefix.len, .warnings = &plan->out.ctl->err, .plan = plan, .em = em};
+    struct walk w = {.prefix_len = prefix.len, .plan = plan, .em = em};
     buf_init(&w.key, &os_heap, INPUT_REQUEST_BYTES_MAX);
     buf_init(&w.value, &os_heap, INPUT_REQUEST_BYTES_MAX);
     int rc = buf_put_bytes(&w.key, prefix);

@@ -311,21 +311,31 @@ END
     grep 'key "l/service": it has a lease.*--keep-leased' warning
 }
 
-@test "--exclude: names are neither written nor deleted, and .git is reported" {
-    mkdir -p in/{.git,sub/.git,top,sub/top}
-    touch in/{.git/config,sub/.git/config,a,sub/a.bak,top/x,sub/top/x,.gitignore}
+@test "--exclude: names are neither written nor deleted" {
+    mkdir -p in/{top,sub/top}
+    touch in/{a,sub/a.bak,top/x,sub/top/x}
     ln -s a in/link
     fill ex/kept.bak=1 ex/gone=1
-    run -0 etcd-ctl import --dir in --prefix ex/ --sync --exclude '.git/,*.bak' --exclude /top,link
-    assert_output 4
-    assert_equal "$(pairs ex/)" "ex/.gitignore= ex/a= ex/kept.bak=1 ex/sub/top/x="
-    run -0 etcd-ctl import --dir in --prefix ex/ --exclude link
-    assert_output --partial "--exclude .git"
-    run -0 etcd-ctl export ex/ --dir out --exclude .git,'sub/t*','*.bak'
+    run -0 etcd-ctl import --dir in --prefix ex/ --sync --exclude '*.bak' --exclude /top,link
     assert_output 3
-    assert_equal "$(find out -type f | LC_ALL=C sort | xargs)" "out/.gitignore out/a out/top/x"
-    run -0 etcd-ctl export ex/ --dir out
-    assert_output --partial "--exclude .git"
+    assert_equal "$(pairs ex/)" "ex/a= ex/kept.bak=1 ex/sub/top/x="
+    run -0 etcd-ctl export ex/ --dir out --exclude 'sub/t*','*.bak'
+    assert_output 1
+    assert_equal "$(find out -type f)" out/a
+}
+
+@test "--dir: a .git is neither read nor written, and its keys stay" {
+    mkdir -p clone/{.git,module}
+    printf mine | tee clone/{.git/HEAD,.git/config,module/.git,.gitignore}
+    fill git/{.git/HEAD,module/.git,sub/.git/HEAD}=theirs
+    etcd-ctl import --dir clone --prefix git/ --sync
+    assert_equal "$(pairs git/)" \
+        "git/.git/HEAD=theirs git/.gitignore=mine git/module/.git=theirs git/sub/.git/HEAD=theirs"
+    printf 'Pgit/\0+.git/config\0' >clone/.etcd-export.list # as release 0.8.0 wrote it
+    run -0 etcd-ctl export git/ --dir clone --sync
+    assert_output 0
+    assert_equal "$(cat clone/{.git/HEAD,.git/config,module/.git})" mineminemine
+    [ ! -e clone/sub ]
 }
 
 @test "--exclude: ** stands for any number of directories" {

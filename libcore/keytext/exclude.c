@@ -1,17 +1,18 @@
-/* The patterns of --exclude; see names.h. A pattern that matches less than its writer expects
+/* The patterns of --exclude; see exclude.h. A pattern that matches less than its writer expects
  * publishes a secret or deletes a key, so the syntax of other tools is refused. */
-#include <ctype.h>
+#include "keytext/exclude.h"
+
 #include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 
-#include "names.h"
+#include "keytext/keytext_int.h"
 
 static const char ANY_DEPTH[] = "**";
 
 static struct bytes without_final_slashes(struct bytes pattern)
 {
-    while (names_is_directory(pattern))
+    while (keytext_is_directory(pattern))
         pattern.len--;
     return pattern;
 }
@@ -41,7 +42,7 @@ static const char *check_element(const char **at)
     if (*c == '[') return check_set(at);
     if (*c == '\\') {
         ++*at;
-        const bool escapes = c[1] != '\0' && c[1] != '/' && !isalnum((unsigned char)c[1]);
+        const bool escapes = c[1] != '\0' && c[1] != '/' && !keytext__is_alnum(c[1]);
         return escapes ? NULL : "its \\ escapes nothing; separate directories with /";
     }
     if (strchr("{}|", *c) != NULL || (strchr("?*+@!", *c) != NULL && c[1] == '('))
@@ -71,25 +72,26 @@ static const char *check_pattern(struct bytes given)
     for (const char *at = text; problem == NULL && *at != '\0'; at++)
         problem = check_element(&at);
     for (size_t at = 0; problem == NULL && is_from_top(pattern) && at < pattern.len;) {
-        const struct bytes part = names_part(pattern, at);
+        const struct bytes part = keytext_part(pattern, at);
         problem = check_part(part);
         at += part.len + 1;
     }
     return problem;
 }
 
-int names_check_filter(const struct name_filter *filter, struct errmsg *em)
+int keytext_check_filter(const struct keytext_filter *filter, struct errmsg *em)
 {
-    for (size_t i = 0; i < filter->excluded.count; i++) {
-        const struct bytes pattern = filter->excluded.items[i];
+    for (size_t i = 0; i < filter->pattern_count; i++) {
+        const struct bytes pattern = filter->patterns[i];
         const char *problem = check_pattern(pattern);
         if (problem != NULL)
-            return cli_fail(em, CLI_BAD_ARGS,
-                            "`--exclude` \"%.*s\": %s; to match a special character itself, put "
-                            "\\ before it",
-                            (int)pattern.len, (const char *)pattern.data, problem);
+            return KEYTEXT__INVALID(
+                em,
+                "`--exclude` \"%.*s\": %s; to match a special character itself, put "
+                "\\ before it",
+                (int)pattern.len, (const char *)pattern.data, problem);
     }
-    return CLI_OK;
+    return 0;
 }
 
 /* --- matching --------------------------------------------------------------------------------- */
@@ -143,13 +145,20 @@ static bool matches(struct bytes given, const struct parts *path)
     return want == pattern.end;
 }
 
-bool names_excluded(const struct name_filter *filter, struct bytes name)
+bool keytext_excludes(const struct keytext_filter *filter, struct bytes name)
 {
     struct parts path;
-    if (filter->excluded.count == 0 || name.len == 0) return false;
+    if (filter->for_files && keytext_is_of_git(name)) return true;
+    if (filter->pattern_count == 0 || name.len == 0) return false;
     split(name, &path);
-    for (size_t i = 0; i < filter->excluded.count; i++) {
-        if (matches(filter->excluded.items[i], &path)) return true;
+    for (size_t i = 0; i < filter->pattern_count; i++) {
+        if (matches(filter->patterns[i], &path)) return true;
     }
     return false;
+}
+
+bool keytext_spares(const struct keytext_filter *filter, struct bytes name)
+{
+    return keytext_excludes(filter, name) ||
+           (filter->skips_invalid && keytext_check_path(name, NULL) < 0);
 }

@@ -1,0 +1,122 @@
+/* Which names can be files, and which of them --exclude matches. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/err.h"
+#include "keytext/exclude.h"
+
+#define COUNT(rows) (sizeof(rows) / sizeof *(rows))
+
+static void a_name_that_could_leave_the_directory_is_not_a_path(void **state)
+{
+    static const char *const BAD[] = {"",   "a/",    "/a",   "a//b",   ".",
+                                      "..", "a/./b", "../a", "a/../b", "a/.Etcd-Export.x"};
+    static const char *const GOOD[] = {"a", "a/b", "...", "..a/.b", "a b\n", ".etcd-export"};
+    for (size_t i = 0; i < COUNT(BAD); i++) {
+        if (keytext_check_path(bytes_str(BAD[i]), NULL) != E_INVAL) fail_msg("took %s", BAD[i]);
+    }
+    for (size_t i = 0; i < COUNT(GOOD); i++) {
+        if (keytext_check_path(bytes_str(GOOD[i]), NULL) != 0) fail_msg("refused %s", GOOD[i]);
+    }
+    assert_int_equal(keytext_check_path(bytes_of("a\0b", 3), NULL), E_INVAL);
+}
+
+static void a_path_has_limits(void **state)
+{
+    char text[2 * KEYTEXT_DEPTH_MAX + 1];
+    memset(text, 'a', sizeof text);
+    assert_int_equal(keytext_check_path(bytes_of(text, 255), NULL), 0);
+    assert_int_equal(keytext_check_path(bytes_of(text, 256), NULL), E_INVAL);
+    for (size_t i = 1; i < sizeof text; i += 2)
+        text[i] = '/';
+    assert_int_equal(keytext_check_path(bytes_of(text, sizeof text - 2), NULL), 0);
+    assert_int_equal(keytext_check_path(bytes_of(text, sizeof text), NULL), E_INVAL);
+}
+
+static void patterns_match_as_in_git(void **state)
+{
+    static const struct {
+        const char *pattern, *name;
+        bool matches;
+    } ROWS[] = {{"*.bak", "a/b.bak", true},
+                {"*.bak", "a.bak/b", true},
+                {"*.bak", "a.bak2", false},
+                {"tmp/", "a/tmp/b", true},
+                {"/top", "top/x", true},
+                {"/top", "sub/top/x", false},
+                {"./top", "top", true},
+                {"tls/*.key", "tls/a.key", true},
+                {"tls/*.key", "tls/a/b.key", false},
+                {"tls/*.key", "a/tls/b.key", false},
+                {"**/*.key", "x.key", true},
+                {"a/**/x", "a/x", true},
+                {"a/**/x", "a/b/c/x", true},
+                {"**/a/c", "a/b/a/c/x", true},
+                {"/**/b/**/[w-x].key", "a/b/a/c/x.key", true},
+                {"a/**", "a/b", true},
+                {"a/**", "a", false},
+                {"\\!a", "!a", true},
+                {"\\{b\\}", "{b}", true},
+                {"[]{]", "{", true},
+                {"", "a", false},
+                {"/", "a", false}};
+    for (size_t i = 0; i < COUNT(ROWS); i++) {
+        const struct bytes patterns[] = {bytes_str("other"), bytes_str(ROWS[i].pattern)};
+        const struct keytext_filter filter = {.patterns = patterns, .pattern_count = 2};
+        assert_int_equal(keytext_check_filter(&filter, NULL), 0);
+        if (keytext_excludes(&filter, bytes_str(ROWS[i].name)) != ROWS[i].matches)
+            fail_msg("%s on %s is not %d", ROWS[i].pattern, ROWS[i].name, ROWS[i].matches);
+    }
+}
+
+static void the_syntax_of_other_tools_is_refused(void **state)
+{
+    static const char *const BAD[] = {"!a",      "*.{key", "@(a|b)", "*(a)", "a/**.key",
+                                      "[a",      "a\\",    "^a",     "a\\b", " a",
+                                      ".*.key$", "a ",     "[a/b]"};
+    for (size_t i = 0; i < COUNT(BAD); i++) {
+        const struct bytes pattern = bytes_str(BAD[i]);
+        const struct keytext_filter filter = {.patterns = &pattern, .pattern_count = 1};
+        struct errmsg em = {""};
+        if (keytext_check_filter(&filter, &em) != E_INVAL) fail_msg("took %s", BAD[i]);
+        assert_non_null(strstr(em.text, BAD[i]));
+    }
+}
+
+static void the_files_of_git_are_always_excluded(void **state)
+{
+    static const char *const GIT[] = {".git", ".git/", ".git/HEAD", "a/b/.git", "a/.GIT/config"};
+    static const char *const OTHER[] = {".gitignore", "a.git/HEAD", ".github/a", "git", ""};
+    const struct keytext_filter files = {.for_files = true};
+    const struct keytext_filter keys = {.for_files = false};
+    for (size_t i = 0; i < COUNT(GIT); i++) {
+        assert_true(keytext_spares(&files, bytes_str(GIT[i])));
+        assert_false(keytext_spares(&keys, bytes_str(GIT[i])));
+        assert_false(keytext_spares(&files, bytes_str(OTHER[i])));
+    }
+}
+
+static void an_invalid_name_is_spared_only_on_request(void **state)
+{
+    const struct keytext_filter skipping = {.skips_invalid = true};
+    assert_true(keytext_spares(&skipping, bytes_str("routes/")));
+    assert_false(keytext_spares(&skipping, bytes_str("routes/1")));
+    assert_false(keytext_spares(&(struct keytext_filter){.for_files = true}, bytes_str("routes/")));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_name_that_could_leave_the_directory_is_not_a_path),
+        cmocka_unit_test(a_path_has_limits),
+        cmocka_unit_test(patterns_match_as_in_git),
+        cmocka_unit_test(the_syntax_of_other_tools_is_refused),
+        cmocka_unit_test(the_files_of_git_are_always_excluded),
+        cmocka_unit_test(an_invalid_name_is_spared_only_on_request),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
