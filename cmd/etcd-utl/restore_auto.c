@@ -14,19 +14,6 @@
 
 enum { CLUSTER_BYTES_MAX = 1024 * 1024 };
 
-/* How revisions follow the clock. */
-struct scale {
-    int64_t per_ms, max;
-    const char *limit;
-};
-
-static const struct scale SHORT = {BACKUP_REVISIONS_PER_MS,
-                                   BACKUP_REVISION_LONG - BACKUP_REVISION_MARGIN, "10^14"};
-/* Release 0.4.0 chose revisions by this scale, and they must not fall. Clients that read JSON
- * numbers as doubles are exact below 2^53. A year of writes must fit too. */
-static const struct scale LONG = {1000, (INT64_C(1) << 53) - INT64_C(365) * 86400 * 1000000,
-                                  "2^53"};
-
 struct bytes restore_auto_token(struct utl *u)
 {
     char text[32];
@@ -115,22 +102,22 @@ int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_
     const int64_t now_ms = backup_time_now_ms();
     const int64_t saved = highest_saved(s);
     const int64_t highest = saved > latest ? saved : latest;
-    const struct scale *scale = highest < BACKUP_REVISION_LONG ? &SHORT : &LONG;
-    if (now_ms > scale->max / scale->per_ms || highest > scale->max - BACKUP_REVISION_MARGIN) {
+    const struct backup_revision next = backup_revision_after(highest, now_ms);
+    const bool is_long = highest >= BACKUP_REVISION_LONG;
+    if (next.way >= BACKUP_REVISION_BEYOND_LIMIT) {
         errmsg_set(em,
                    "--bump-revision auto cannot stay below %s at %s, after revision %" PRId64
                    "; check the clock, or give a number",
-                   scale->limit, backup_time_text(now_ms).text, highest);
+                   is_long ? "2^53" : "10^14", backup_time_text(now_ms).text, highest);
         return E_INVAL;
     }
-    if (scale == &LONG)
+    if (is_long)
         cli_printf(&s->u->err,
                    "warning: the new revision stays above a backup's %" PRId64
                    ", which " BACKUP_REVISION_LONG_TEXT "\n",
                    highest);
-    *out = now_ms * scale->per_ms;
-    if (*out > highest) return 0;
-    *out = highest + BACKUP_REVISION_MARGIN;
+    *out = next.revision;
+    if (next.way == BACKUP_REVISION_BY_CLOCK) return 0;
     cli_printf(&s->u->err,
                "warning: a backup has revision %" PRId64 ", which is ahead of the clock, so the "
                "new revision is a billion above it; check the clock\n",
@@ -143,12 +130,12 @@ int restore_next_revision(const struct restore_source *s, int64_t latest, int64_
 {
     const int64_t saved = highest_saved(s);
     const int64_t highest = saved > latest ? saved : latest;
-    const int64_t left = INT64_MAX - highest;
-    if (left < 2) {
+    const struct backup_revision next = backup_revision_after(highest, backup_time_now_ms());
+    if (next.way == BACKUP_REVISION_NONE_LEFT) {
         errmsg_set(em, "revision %" PRId64 " cannot be raised; give --bump-revision 0", highest);
         return E_INVAL;
     }
-    *out = highest + (left / 2 < BACKUP_REVISION_MARGIN ? left / 2 : BACKUP_REVISION_MARGIN);
+    *out = next.revision;
     em->text[0] = '\0';
     return 0;
 }

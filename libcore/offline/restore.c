@@ -9,6 +9,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "bbolt/bbolt.h"
+#include "mvcc/raise.h"
 #include "offline/advice.h"
 #include "offline/check.h"
 #include "offline/db_rows.h"
@@ -238,20 +239,28 @@ static int put_members(struct offline__restore_rows *rows, struct arena *a,
     return rc;
 }
 
+struct adding {
+    struct offline__restore_rows *rows;
+    struct arena *arena;
+};
+
+static int put_raised(void *arg, enum table t, struct bytes key, struct bytes value)
+{
+    const struct adding *to = arg;
+    return add_row(to->rows, to->arena, t, key, value, false);
+}
+
 static int put_meta(struct offline__restore_rows *rows, struct arena *a,
                     const struct offline_restore *r, int64_t latest)
 {
-    uint8_t index[8], term[8], key[OFFLINE_REV_TOMB_BYTES];
+    uint8_t index[8], term[8];
     endian_store_be64(index, r->cluster->count);
     endian_store_be64(term, 1);
     int rc = add_row(rows, a, TABLE_META, bytes_str("consistent_index"), bytes_of(index, 8), false);
     if (rc == 0) rc = add_row(rows, a, TABLE_META, bytes_str("term"), bytes_of(term, 8), false);
     if (rc < 0 || r->bump_revision == 0) return rc;
-    const struct offline__rev bumped = {.main = latest + (int64_t)r->bump_revision};
-    struct bytes rev = offline__rev_key(&bumped, key);
-    rc = add_row(rows, a, TABLE_KEY, rev, BYTES_EMPTY, false);
-    if (rc == 0) rc = add_row(rows, a, TABLE_META, bytes_str("scheduledCompactRev"), rev, false);
-    return rc;
+    struct adding to = {rows, a};
+    return mvcc_raise_rows(latest + (int64_t)r->bump_revision, put_raised, &to);
 }
 
 /* By table, then key; of two with one key the later one, which is the new one, comes last. */

@@ -1,5 +1,5 @@
-/* What a tool has done to the store outside the log, as two more fields of a snapshot record.
- * Servers, ours and upstream's, skip them. */
+/* What a tool or a forced start has done to the store outside the log, as more fields of a snapshot
+ * record. Servers, ours and upstream's, skip them. */
 #ifndef WAL_WAL_CHANGE_H
 #define WAL_WAL_CHANGE_H
 
@@ -9,6 +9,7 @@
 struct wal_change {
     int64_t compacted; /* the store was compacted at this revision */
     int64_t imported;  /* keys were written, up to this revision */
+    int64_t raised;    /* the revision was raised to this one (mvcc/raise.h) */
 };
 
 /* As wal_save_snapshot(), with the change that follows the snapshot's entry. */

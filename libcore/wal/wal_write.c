@@ -277,12 +277,28 @@ int wal_save_commit(struct wal *w, raft_index commit, struct errmsg *em)
 }
 
 /* Far from upstream's fields. */
-enum { SNAPSHOT_COMPACTED = 1000, SNAPSHOT_IMPORTED = 1001, SNAPSHOT_TERMS = 1002 };
+enum { SNAPSHOT_COMPACTED = 1000, SNAPSHOT_IMPORTED, SNAPSHOT_TERMS, SNAPSHOT_RAISED };
 
 struct wal_change wal_change_of(struct bytes record)
 {
+    const int64_t raised = (int64_t)pb_first(record, SNAPSHOT_RAISED).value;
+    if (raised != 0) return (struct wal_change){.raised = raised};
     return (struct wal_change){.compacted = (int64_t)pb_first(record, SNAPSHOT_COMPACTED).value,
                                .imported = (int64_t)pb_first(record, SNAPSHOT_IMPORTED).value};
+}
+
+/* A raised revision is also written as an import. Release 0.8.0 skips the field of its own, and
+ * would replay the later entries at the wrong revisions, but it refuses to cross an import. */
+static int put_change(struct buf *data, struct wal_change change)
+{
+    ASSERT(change.raised == 0 || (change.compacted == 0 && change.imported == 0));
+    const int64_t imported = change.raised > 0 ? change.raised : change.imported;
+    int rc = 0;
+    if (change.compacted > 0)
+        rc = pb_put_uint(data, SNAPSHOT_COMPACTED, (uint64_t)change.compacted);
+    if (rc == 0 && imported > 0) rc = pb_put_uint(data, SNAPSHOT_IMPORTED, (uint64_t)imported);
+    if (rc == 0 && change.raised > 0) rc = pb_put_uint(data, SNAPSHOT_RAISED, (uint64_t)imported);
+    return rc;
 }
 
 struct bytes wal_terms_of(struct bytes record)
@@ -303,10 +319,7 @@ static int save_snapshot(struct wal *w, struct wal_snapshot snap,
     struct buf data;
     buf_init(&data, w->o.alloc, WAL_RECORD_BYTES_MAX);
     rc = pb_wal_snapshot_put(&p, &data);
-    if (rc == 0 && change.compacted > 0)
-        rc = pb_put_uint(&data, SNAPSHOT_COMPACTED, (uint64_t)change.compacted);
-    if (rc == 0 && change.imported > 0)
-        rc = pb_put_uint(&data, SNAPSHOT_IMPORTED, (uint64_t)change.imported);
+    if (rc == 0) rc = put_change(&data, change);
     if (rc == 0 && terms.len > 0) rc = pb_put_bytes(&data, SNAPSHOT_TERMS, terms);
     if (rc == 0) rc = wal__put_record(w, WAL_SNAPSHOT, buf_bytes(&data), BYTES_EMPTY, em);
     buf_deinit(&data);
@@ -319,7 +332,7 @@ static int save_snapshot(struct wal *w, struct wal_snapshot snap,
 int wal_save_snapshot(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
                       struct errmsg *em)
 {
-    return save_snapshot(w, snap, conf, (struct wal_change){0, 0}, BYTES_EMPTY, em);
+    return save_snapshot(w, snap, conf, (struct wal_change){0}, BYTES_EMPTY, em);
 }
 
 int wal_save_change(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
@@ -331,7 +344,7 @@ int wal_save_change(struct wal *w, struct wal_snapshot snap, const struct raft_c
 int wal_save_terms(struct wal *w, struct wal_snapshot snap, const struct raft_conf_state *conf,
                    struct bytes terms, struct errmsg *em)
 {
-    return save_snapshot(w, snap, conf, (struct wal_change){0, 0}, terms, em);
+    return save_snapshot(w, snap, conf, (struct wal_change){0}, terms, em);
 }
 
 bool wal_sync_due(const struct wal *w)

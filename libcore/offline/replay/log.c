@@ -230,7 +230,7 @@ struct wal_change offline__replay_log_changes(const struct offline__replay_log *
                                               raft_index index)
 {
     const struct change *all = (const struct change *)(const void *)rl->changes.data;
-    struct wal_change sum = {0, 0};
+    struct wal_change sum = {0};
     for (size_t i = 0; i < rl->changes.len / sizeof *all && all[i].index <= index; i++) {
         if (all[i].what.compacted > sum.compacted) sum.compacted = all[i].what.compacted;
         if (all[i].what.imported > sum.imported) sum.imported = all[i].what.imported;
