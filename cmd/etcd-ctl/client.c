@@ -12,20 +12,19 @@
 #include "base/text.h"
 #include "cli/env.h"
 #include "cli/strict.h"
+#include "client/call.h"
 #include "client/endpoint.h"
 #include "ctl.h"
 #include "discovery/endpoints.h"
-#include "grpc_health_v1.pb-c.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/thread.h"
 #include "pb/pack.h"
-#include "pb/unpack.h"
 #include "settings/context.h"
 #include "settings/format.h"
 #include "tls/tls.h"
 
-enum { LINE_BYTES_MAX = 64 * 1024, PATH_BYTES_MAX = 96, GRACE_S = 2 };
+enum { LINE_BYTES_MAX = 64 * 1024, GRACE_S = 2 };
 
 static const char ENV_PREFIX[] = CTL_ENV_PREFIX;
 
@@ -404,70 +403,29 @@ int ctl_connect(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 
 /* --- calls ------------------------------------------------------------------------------------------------ */
 
-/* Returns the first method that takes `type`, and gives its path. */
-static const ProtobufCMethodDescriptor *find_method(const ProtobufCMessageDescriptor *type,
-                                                    char path[PATH_BYTES_MAX])
-{
-    static const ProtobufCServiceDescriptor *const SERVICES[] = {
-        &etcdserverpb__kv__descriptor,      &etcdserverpb__lease__descriptor,
-        &etcdserverpb__cluster__descriptor, &etcdserverpb__maintenance__descriptor,
-        &etcdserverpb__auth__descriptor,    &grpc__health__v1__health__descriptor};
-    for (size_t i = 0;; i++) {
-        ASSERT(i < sizeof SERVICES / sizeof *SERVICES);
-        for (size_t k = 0; k < SERVICES[i]->n_methods; k++) {
-            const ProtobufCMethodDescriptor *method = &SERVICES[i]->methods[k];
-            if (method->input != type) continue;
-            (void)snprintf(path, PATH_BYTES_MAX, "/%s/%s", SERVICES[i]->name, method->name);
-            return method;
-        }
-    }
-}
-
-/* The calls that upstream's client tries again. */
-static bool is_read(const ProtobufCMethodDescriptor *method)
-{
-    static const char *const READS[] = {"Range",           "Status",      "HashKV",  "MemberList",
-                                        "LeaseTimeToLive", "LeaseLeases", "UserGet", "UserList",
-                                        "RoleGet",         "RoleList"};
-    for (size_t i = 0; i < sizeof READS / sizeof *READS; i++) {
-        if (strcmp(method->name, READS[i]) == 0) return true;
-    }
-    return false;
-}
-
 static void *call_packed(struct ctl *ctl, struct ctl_rpc *rpc,
                          const ProtobufCMessageDescriptor *type, struct bytes request,
                          struct errmsg *em)
 {
-    char path[PATH_BYTES_MAX];
-    const ProtobufCMethodDescriptor *method = find_method(type, path);
-    const struct pb_unpack_opts opts = {.bounds = &pb_bounds_own, .alias = true};
     struct arena *arena = rpc->arena != NULL ? rpc->arena : &ctl->arena;
     if (rpc->transient) {
         arena = &ctl->transient;
         arena_reset(arena);
     }
-    struct alloc alloc = arena_alloc(arena);
     struct client_status st = {GRPC_OK, ""};
-    struct client_retry retry = {.repeat = CLIENT_REPEAT_ALWAYS};
     ProtobufCMessage *response = NULL;
-    struct buf in;
     const bool timed = !rpc->no_timeout || ctl->timeout_given;
     const int64_t timeout_ns = rpc->timeout_ns != 0 ? rpc->timeout_ns
                                                     : ctl->globals.command_timeout_ns;
-    const struct client_request req = {.path = path,
-                                       .body = request,
+    const struct client_call_opts o = {.client = rpc->client != NULL ? rpc->client : ctl->client,
+                                       .arena = arena,
                                        .timeout_ns = timed ? at_least_zero(timeout_ns) : 0,
-                                       .read = rpc->repeats || is_read(method),
-                                       .retry = rpc->persists ? &retry : NULL,
-                                       .require_leader = rpc->needs_leader,
+                                       .repeats = rpc->repeats,
+                                       .persists = rpc->persists,
+                                       .needs_leader = rpc->needs_leader,
                                        .revision_exists = rpc->revision_exists};
-    buf_init(&in, &alloc, SIZE_MAX / 2);
-    rpc->rc = timed && req.timeout_ns == 0
-                  ? client_status_set(&st, E_DEADLINE_EXCEEDED)
-                  : client_unary(rpc->client != NULL ? rpc->client : ctl->client, &req, &in, &st);
-    if (rpc->rc == 0)
-        rpc->rc = pb_unpack_opts(method->output, buf_bytes(&in), &opts, arena, &response, em);
+    rpc->rc = timed && o.timeout_ns == 0 ? client_status_set(&st, E_DEADLINE_EXCEEDED)
+                                         : client_call_packed(&o, type, request, &response, &st);
     rpc->code = rpc->rc < 0 ? st.code : GRPC_OK;
     if (rpc->rc < 0) (void)ctl_fail(ctl, rpc->rc, &st, em);
     if (em == ctl->error->em) ctl->error->code = rpc->code;

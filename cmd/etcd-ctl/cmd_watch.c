@@ -3,9 +3,10 @@
 
 #include "base/err.h"
 #include "cli/txn.h"
-#include "follow/hangup.h"
+#include "following.h"
 #include "input.h"
 #include "keys/call.h"
+#include "hangup.h"
 #include "watch_output.h"
 
 enum {
@@ -117,7 +118,7 @@ static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
     struct follower *f = &w->follower;
     struct errmsg why = {""};
     int status = CLI_OK;
-    int rc = w->hangup.seen || w->output.failed ? E_INTR : follow_next(f, until_ns, &why);
+    int rc = w->hangup.seen || w->output.failed ? E_INTR : ctl_follow_next(w->ctl, f, until_ns, &why);
     /* An end or a gap is reported after the events that precede it. */
     if (rc < 0 && rc != E_AGAIN) status = watch_output_drain(&w->output, em);
     if (status != CLI_OK) return status;
@@ -125,7 +126,8 @@ static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
     if (f->response != NULL) status = on_response(w, rc, em);
     if (status == CLI_OK && f->gap != FOLLOW_NO_GAP && w->output.resume.path != NULL) {
         *em = why;
-        return resume_refuse(&w->output.resume, f, em);
+        resume_refuse(&w->output.resume, f, em);
+        return CLI_BAD_REVISION;
     }
     if (f->response != NULL || rc == E_AGAIN) return status;
     if (f->gap == FOLLOW_NO_GAP) return cancel_all(w, rc, em);
@@ -139,7 +141,7 @@ static int watch_one(struct watching *w, struct watch_target *t, struct errmsg *
     int status = CLI_OK;
     client_watch_add(&w->follower.watch, &t->watcher);
     while (status == CLI_OK && !list_empty(&w->follower.watch.watchers) && !count_reached(w))
-        status = hear(w, SESSION_NEVER, em);
+        status = hear(w, FOLLOW_NEVER, em);
     if (status != CLI_OK || count_reached(w)) return status;
     (void)cli_out_flush(&w->ctl->out);
     return cli_fail(em, CLI_INTERRUPTED, "%s", CANCELED);
@@ -246,6 +248,11 @@ static int interact(struct watching *w, struct errmsg *em)
     return status;
 }
 
+static void print_warning(void *arg, const char *text)
+{
+    cli_warn(arg, "%s", text);
+}
+
 /* Applies --count and --resume-file. */
 static int set_script_flags(struct watching *w, struct cli_call *call, struct watch_target *t,
                             struct errmsg *em)
@@ -263,12 +270,13 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
     if (!resumes) return CLI_OK;
     if (v->resume_file.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
-    w->output.resume = (struct resume){.path = cli_text(v->resume_file), .warnings = &w->ctl->err};
+    w->output.resume = (struct resume){.path = cli_text(v->resume_file), .warn = print_warning, .warn_arg = &w->ctl->err};
     if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out))
         return cli_fail(em, CLI_BAD_ARGS,
                         "`--resume-file` cannot know which events the reader of a pipe has "
                         "handled; handle each with `-- COMMAND`, or append the output to a file");
-    return resume_load(&w->output.resume, &t->watcher, em);
+    const int rc = resume_load(&w->output.resume, &t->watcher, em);
+    return rc == 0 ? CLI_OK : rc == E_INVAL ? CLI_BAD_INPUT : CLI_ERROR;
 }
 
 static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
@@ -289,7 +297,7 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     arena_init(&w.arena, ctl->arena.alloc, SIZE_MAX / 2);
-    follow_init(&w.follower, ctl);
+    ctl_follow_init(ctl, &w.follower);
     w.follower.known = w.output.resume.is_awaited ? 0 : w.output.resume.revision;
     w.follower.cluster_id = w.output.resume.cluster_id;
     w.follower.lineage = w.output.resume.lineage;

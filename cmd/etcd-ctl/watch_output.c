@@ -18,6 +18,12 @@ bool watch_ends_revision(const Etcdserverpb__WatchResponse *r, size_t i)
     return i + 1 == r->n_events || revision_of(r->events[i + 1]) != revision_of(r->events[i]);
 }
 
+static int save(struct watch_output *o, const struct watch_delivery *d, int64_t revision,
+                struct errmsg *em)
+{
+    return resume_save(&o->resume, d->cluster, revision, em) < 0 ? CLI_ERROR : CLI_OK;
+}
+
 static int run_commands(struct watch_output *o, const struct watch_delivery *d,
                         const Etcdserverpb__WatchResponse *r, struct errmsg *em)
 {
@@ -26,7 +32,7 @@ static int run_commands(struct watch_output *o, const struct watch_delivery *d,
     for (size_t i = 0; command->count > 0 && i < r->n_events && status == CLI_OK; i++) {
         status = watch_run(o->ctl, command, r->events[i]);
         if (status == CLI_OK && watch_ends_revision(r, i))
-            status = resume_save(&o->resume, d->cluster, revision_of(r->events[i]), em);
+            status = save(o, d, revision_of(r->events[i]), em);
     }
     return status;
 }
@@ -46,10 +52,10 @@ static int deliver(struct watch_output *o, const struct watch_delivery *d,
     int status = CLI_OK;
     /* Takes back a progress notice that has overtaken these events, as one of upstream 3.4 can. */
     if (r->n_events > 0 && revision_of(r->events[0]) <= o->resume.revision)
-        status = resume_save(&o->resume, d->cluster, revision_of(r->events[0]) - 1, em);
+        status = save(o, d, revision_of(r->events[0]) - 1, em);
     if (status == CLI_OK && d->prints) status = print_response(o->ctl, r, d->is_notice, em);
     if (status == CLI_OK) status = run_commands(o, d, r, em);
-    return status != CLI_OK ? status : resume_save(&o->resume, d->cluster, d->position, em);
+    return status != CLI_OK ? status : save(o, d, d->position, em);
 }
 
 static int deliver_record(void *arg, struct bytes record)

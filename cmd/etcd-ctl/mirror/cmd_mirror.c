@@ -2,10 +2,11 @@
 #include <inttypes.h>
 
 #include "../change/plan.h"
-#include "../follow/follower.h"
+#include "../following.h"
 #include "../keys/call.h"
 #include "../settings/context.h"
 #include "mirror.h"
+#include "os/thread.h"
 
 /* As upstream, --rev 1 copies everything. */
 static bool only_follows(const struct mirror_values *v)
@@ -126,13 +127,14 @@ static int check_restored(struct mirror *m, int64_t current)
 /* A checkpoint that has a lineage needs a response, unless the user may not ask. */
 static int ask_source(struct mirror *m, uint64_t *lineage)
 {
-    const struct ctl_rpc rpc = {.needs_leader = true};
+    struct client_call_opts call = ctl_follow_call(m->ctl, m->ctl->client);
+    call.needs_leader = true;
     const uint64_t began_ns = ctl_now_ns();
-    int rc = follow_ask_lineage(m->ctl, rpc, lineage);
+    int rc = follow_ask_lineage(call, lineage);
     if (m->lineages.source == 0) return 0;
     while (rc == E_AGAIN && (m->timeout_ns == 0 || ctl_now_ns() - began_ns < m->timeout_ns)) {
         thread_pause(FOLLOW_PAUSE_NS);
-        rc = follow_ask_lineage(m->ctl, rpc, lineage);
+        rc = follow_ask_lineage(call, lineage);
     }
     if (rc == 0 || rc == E_PERMISSION_DENIED) return 0;
     if (rc == E_AGAIN) rc = E_DEADLINE_EXCEEDED;

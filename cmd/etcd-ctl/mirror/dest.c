@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "../follow/follower.h"
+#include "../following.h"
 #include "../keys/call.h"
 #include "mirror.h"
 #include "os/seed.h"
@@ -194,7 +194,7 @@ bool mirror_dest_was_restored(struct mirror *m)
     const uint64_t before = m->lineages.dest;
     uint64_t now = 0;
     if (m->hides_lineage) return false;
-    const int rc = follow_ask_lineage(m->ctl, (struct ctl_rpc){.client = m->dest}, &now);
+    const int rc = follow_ask_lineage(ctl_follow_call(m->ctl, m->dest), &now);
     m->hides_lineage = rc == E_PERMISSION_DENIED;
     if (now != 0) m->lineages.dest = now;
     return before != 0 && before != m->lineages.dest; /* a needless copy does no harm */

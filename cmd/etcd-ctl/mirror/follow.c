@@ -7,7 +7,7 @@
  * still to come. So --once checks the answer, and otherwise the mirror ignores theirs. */
 #include <inttypes.h>
 
-#include "../follow/follower.h"
+#include "../following.h"
 #include "cli/kv.h"
 #include "mirror.h"
 #include "os/heap.h"
@@ -214,7 +214,7 @@ static int step(struct following *f)
 {
     struct mirror *m = f->m;
     client_poll(m->dest);
-    int rc = follow_next(&f->source, ctl_now_ns() + POLL_NS, m->em);
+    int rc = ctl_follow_next(m->ctl, &f->source, ctl_now_ns() + POLL_NS, m->em);
     const Etcdserverpb__WatchResponse *r = f->source.response;
     if (r == NULL) return f->source.gap == FOLLOW_NO_GAP ? rc : explain_gap(m, &f->source);
     if (r->canceled) {
@@ -280,7 +280,7 @@ int mirror_follow(struct mirror *m, int64_t until)
     struct bytes key = m->v->prefix;
     struct bytes end = BYTES_EMPTY;
     if (cli_widen(&key, true, false, &m->ctl->arena, &end) < 0) return E_NOMEM;
-    follow_init(&f.source, m->ctl);
+    ctl_follow_init(m->ctl, &f.source);
     follow_range(&f.source, key, end, m->revision);
     if (m->saved == 0 && m->revision < m->v->revision) f.source.known = 0; /* --rev may wait */
     f.source.cluster_id = m->source_id;

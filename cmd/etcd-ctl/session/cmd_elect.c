@@ -1,6 +1,6 @@
 /* elect: campaigns in an election, or follows its leader. */
-#include "../follow/follower.h"
-#include "../follow/hangup.h"
+#include "../following.h"
+#include "../hangup.h"
 #include "../keys/call.h"
 #include "contend.h"
 
@@ -86,7 +86,7 @@ static int observe(struct session *s, void *arg, struct errmsg *em)
     const Etcdserverpb__RangeRequest oldest = lock_oldest(&o->claim);
     int status = session_reach(s, em);
     if (status != CLI_OK) return status;
-    status = follow_keys(o->ctl, &oldest, NULL, take, o, em);
+    status = ctl_follow_keys(o->ctl, &oldest, NULL, take, o, em);
     if (o->ctl->out.rc == 0) errmsg_prefix(em, "elect: observer lost");
     return status;
 }

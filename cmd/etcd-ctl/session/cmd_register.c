@@ -4,7 +4,7 @@
  * put the same key under a lease of its own therefore keeps it. */
 #include <sys/wait.h>
 
-#include "../follow/follower.h"
+#include "../following.h"
 #include "../keys/call.h"
 #include "os/seed.h"
 #include "os/signal.h"
@@ -67,7 +67,7 @@ static int maintain(struct session *s, void *arg, struct errmsg *em)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = pb_binary(r->key); /* with its value: upstream omits the lease with keys_only */
     int status = r->announced ? CLI_OK : announce(s, r, em);
-    while (status == CLI_OK && follow_keys(s->ctl, &request, NULL, check_key, r, em) == CLI_OK)
+    while (status == CLI_OK && ctl_follow_keys(s->ctl, &request, NULL, check_key, r, em) == CLI_OK)
         status = put_key(s, r, em);
     return status;
 }

@@ -4,7 +4,7 @@
  * whereas here the waiter keeps its place in the queue and continues on another member. */
 #include "contend.h"
 
-#include "../follow/follower.h"
+#include "../following.h"
 #include "../keys/call.h"
 #include "base/text.h"
 #include "os/seed.h"
@@ -46,13 +46,13 @@ static bool await_deletion(struct ctl *ctl, struct contender *c, struct bytes pr
     struct errmsg ignored = {""};
     struct follower f;
     int rc = 0;
-    follow_init(&f, ctl);
+    ctl_follow_init(ctl, &f);
     f.watch.progress_interval_ns = 0; /* after a compaction, one check is enough */
     f.watch.tests_progress = false;
     if (predecessor.len > 0) client_watch_add(&f.watch, &other);
     follow_range(&f, c->claim.key, BYTES_EMPTY, revision);
     f.range.deletions_only = true;
-    while ((rc = follow_next(&f, SESSION_NEVER, &ignored)) == 0 && f.response->n_events == 0)
+    while ((rc = follow_next(&f, FOLLOW_NEVER, &ignored)) == 0 && f.response->n_events == 0)
         continue;
     follow_deinit(&f);
     if (rc < 0 && rc != E_INTR) thread_pause(backoff_next_ms(&c->pause) * 1000000);

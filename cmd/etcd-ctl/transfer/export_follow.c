@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 
 #include "../child.h"
-#include "../follow/follower.h"
+#include "../following.h"
 #include "../keys/call.h"
 #include "../session/supervise.h"
 #include "bulk.h"
@@ -125,11 +125,11 @@ static int start_over(struct session *s, void *arg, struct errmsg *em)
     const int64_t timeout_ns = s->ctl->globals.command_timeout_ns;
     const uint64_t patience_ns = timeout_ns > 0 ? (uint64_t)timeout_ns : 1;
     follow_deinit(&f->follower);
-    follow_init(&f->follower, s->ctl);
+    ctl_follow_init(s->ctl, &f->follower);
     follow_range(&f->follower, f->key, f->end, 0);
     f->follower.wary = true;
     f->follower.watch.connect_timeout_ns = patience_ns;
-    int rc = follow_next(&f->follower, ctl_now_ns() + patience_ns, em);
+    int rc = ctl_follow_next(s->ctl, &f->follower, ctl_now_ns() + patience_ns, em);
     if (rc == E_AGAIN) return ctl_fail_as(s->ctl, CLI_ERROR, E_DEADLINE_EXCEEDED, em);
     if (rc < 0) return CLI_ERROR;
     f->job->keys.revision = 0;
@@ -174,7 +174,7 @@ static int take_burst(struct session *s, void *arg, struct errmsg *em)
     arena_init(&f->arena, &os_heap, (size_t)BURST_BYTES + KEY_RESPONSE_BYTES_MAX);
     f->burst_bytes = 0;
     while (!f->is_stale && f->burst_bytes < BURST_BYTES && ctl_now_ns() < latest_ns &&
-           (rc = follow_next(&f->follower, until_ns, em)) == 0) {
+           (rc = ctl_follow_next(s->ctl, &f->follower, until_ns, em)) == 0) {
         const size_t before = f->burst_bytes;
         take_response(f, f->follower.response);
         if (f->burst_bytes == before) continue;

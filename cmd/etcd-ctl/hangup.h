@@ -1,7 +1,7 @@
 /* Notices that the reader of standard output has gone, while a command has nothing to write. The
  * functions belong to one thread. */
-#ifndef ETCD_CTL_FOLLOW_HANGUP_H
-#define ETCD_CTL_FOLLOW_HANGUP_H
+#ifndef ETCD_CTL_HANGUP_H
+#define ETCD_CTL_HANGUP_H
 
 #include <stdatomic.h>
 

@@ -1,8 +1,9 @@
 /* wait: waits until a key exists, has a value, or is absent. */
+#include "../following.h"
 #include "../keys/call.h"
 #include "base/text.h"
-#include "follower.h"
 #include "pb/pack.h"
+#include "session.h"
 
 enum { LOGIN_PAUSE_NS = 100 * 1000 * 1000 };
 
@@ -36,7 +37,7 @@ static int await_goal(struct session *s, void *arg, struct errmsg *em)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = pb_binary(goal->key);
     request.keys_only = goal->value == NULL;
-    return follow_keys(s->ctl, &request, &s->ctl->err, check_goal, goal, em);
+    return ctl_follow_keys(s->ctl, &request, &s->ctl->err, check_goal, goal, em);
 }
 
 /* A login needs the cluster, which may be what the caller waits for. Returns an exit code, which

@@ -1,26 +1,31 @@
 /* Following keys, and finding the gaps in their history; see follower.h. */
-#include "follower.h"
+#include "follow/follower.h"
 
 #include <inttypes.h>
 
-#include "../keys/call.h"
 #include "backup/lineage.h"
+#include "os/clock.h"
 #include "os/heap.h"
 #include "os/seed.h"
+#include "os/thread.h"
 #include "pb/pack.h"
 
 /* Progress notices keep the position of quiet keys ahead of compactions. */
 #define PROGRESS_INTERVAL_NS (5 * UINT64_C(1000000000))
-/* A watch outlasts --command-timeout, however short that is, so its query needs time of its own. */
-#define QUERY_NS_MIN (2 * INT64_C(1000000000))
-#define QUERY_NS_MAX (120 * INT64_C(1000000000))
+#define QUERY_NS_MIN         (2 * UINT64_C(1000000000))
+#define QUERY_NS_MAX         (120 * UINT64_C(1000000000))
 
-enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, STATUS_BYTES_MAX = 1024 * 1024 };
+enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, RESPONSE_BYTES_MAX = 1024 * 1024 };
 
-void follow_init(struct follower *f, struct ctl *ctl)
+static uint64_t now_ns(void)
 {
-    *f = (struct follower){.ctl = ctl};
-    client_watch_init(&f->watch, ctl->client);
+    return os_clock.mono_ns(os_clock.arg);
+}
+
+void follow_init(struct follower *f, struct client *client, uint64_t timeout_ns)
+{
+    *f = (struct follower){.timeout_ns = timeout_ns > QUERY_NS_MIN ? timeout_ns : QUERY_NS_MIN};
+    client_watch_init(&f->watch, client);
     f->watch.progress_interval_ns = PROGRESS_INTERVAL_NS;
     f->watch.tests_progress = true;
     backoff_init(&f->lineage_pause, LINEAGE_PAUSE_MS, LINEAGE_PAUSE_MS_MAX, os_seed());
@@ -45,35 +50,42 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
 static int read_at(struct follower *f, int64_t *revision)
 {
     const struct bytes key = f->watch.watcher->key;
-    struct arena arena; /* not the transient one, which may hold the watched key */
-    struct ctl_rpc rpc = {.arena = &arena, .persists = !f->impatient};
+    struct arena arena;
+    const struct client_call_opts call = {.client = f->watch.client,
+                                          .arena = &arena,
+                                          .timeout_ns = f->timeout_ns,
+                                          .persists = !f->impatient};
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    struct errmsg ignored = {""};
+    struct client_status ignored = {GRPC_OK, ""};
+    ProtobufCMessage *message = NULL;
     request.key = pb_binary(key.len > 0 ? key : bytes_of("", 1));
     request.revision = *revision;
     request.count_only = true;
-    arena_init(&arena, f->ctl->arena.alloc, KEY_RESPONSE_BYTES_MAX);
-    const Etcdserverpb__RangeResponse *r = ctl_call(f->ctl, &rpc, &request.base, &ignored);
-    if (r != NULL && r->header != NULL) *revision = r->header->revision;
+    arena_init(&arena, &os_heap, RESPONSE_BYTES_MAX);
+    const int rc = client_call(&call, &request.base, &message, &ignored);
+    const Etcdserverpb__RangeResponse *r = (const void *)message;
+    if (rc == 0 && r->header != NULL) *revision = r->header->revision;
     arena_deinit(&arena);
-    return rpc.rc == E_FUTURE_REV || rpc.rc == E_INTR || rpc.rc == E_DEADLINE_EXCEEDED ? rpc.rc : 0;
+    return rc == E_FUTURE_REV || rc == E_INTR || rc == E_DEADLINE_EXCEEDED ? rc : 0;
 }
 
-int follow_ask_lineage(struct ctl *ctl, struct ctl_rpc rpc, uint64_t *lineage)
+int follow_ask_lineage(struct client_call_opts call, uint64_t *lineage)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    struct errmsg ignored = {""};
+    struct client_status st = {GRPC_OK, ""};
+    ProtobufCMessage *message = NULL;
     struct arena arena;
-    rpc.arena = &arena;
+    call.arena = &arena;
     request.history = true;
-    arena_init(&arena, &os_heap, STATUS_BYTES_MAX);
-    const Etcdserverpb__StatusResponse *r = ctl_call(ctl, &rpc, &request.base, &ignored);
+    arena_init(&arena, &os_heap, RESPONSE_BYTES_MAX);
+    const int rc = client_call(&call, &request.base, &message, &st);
+    const Etcdserverpb__StatusResponse *r = (const void *)message;
     /* A member that has missed a restore reports its old lineage, and has no leader. */
-    const bool is_open = r != NULL ? r->leader == 0
-                                   : rpc.rc == E_DEADLINE_EXCEEDED || rpc.code == GRPC_UNAVAILABLE;
-    *lineage = r != NULL && !is_open ? r->historyid : 0;
+    const bool is_open = rc == 0 ? r->leader == 0
+                                 : rc == E_DEADLINE_EXCEEDED || st.code == GRPC_UNAVAILABLE;
+    *lineage = rc == 0 && !is_open ? r->historyid : 0;
     arena_deinit(&arena);
-    return is_open ? E_AGAIN : rpc.rc;
+    return is_open ? E_AGAIN : rc;
 }
 
 /* A cluster gets the inherited lineage when it comes back from upstream without its own. */
@@ -86,12 +98,12 @@ bool follow_lineage_changed(uint64_t before, uint64_t now)
  * the time that this one took, so that a slow link does not hold the events back for ever. */
 static int query_lineage(struct follower *f, uint64_t *lineage)
 {
-    const int64_t least_ns = f->query_ns > QUERY_NS_MIN ? f->query_ns : QUERY_NS_MIN;
-    const bool is_short = f->ctl->globals.command_timeout_ns < least_ns;
-    const struct ctl_rpc rpc = {.timeout_ns = is_short ? least_ns : 0};
-    const uint64_t began_ns = ctl_now_ns();
-    const int rc = follow_ask_lineage(f->ctl, rpc, lineage);
-    const int64_t took_ns = (int64_t)(ctl_now_ns() - began_ns);
+    const struct client_call_opts call = {
+        .client = f->watch.client,
+        .timeout_ns = f->query_ns > f->timeout_ns ? f->query_ns : f->timeout_ns};
+    const uint64_t began_ns = now_ns();
+    const int rc = follow_ask_lineage(call, lineage);
+    const uint64_t took_ns = now_ns() - began_ns;
     const bool waits = rc == E_AGAIN && f->lineage != 0 && f->gap == FOLLOW_NO_GAP;
     f->query_ns = 0;
     if (waits) f->query_ns = took_ns < QUERY_NS_MAX / 2 ? 2 * took_ns : QUERY_NS_MAX;
@@ -108,12 +120,12 @@ static int read_lineage(struct follower *f, uint64_t *lineage)
         f->lineage_due_ns = 0;
         backoff_reset(&f->lineage_pause);
     }
-    if (f->wary || ctl_now_ns() < f->lineage_due_ns) return 0;
+    if (f->wary || now_ns() < f->lineage_due_ns) return 0;
     client_watch_prefer_endpoint(&f->watch);
     const int rc = query_lineage(f, lineage);
     f->lineage_due_ns = *lineage != 0 || rc == E_PERMISSION_DENIED
-                            ? SESSION_NEVER
-                            : ctl_now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;
+                            ? FOLLOW_NEVER
+                            : now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;
     return rc == E_INTR || rc == E_AGAIN ? rc : 0;
 }
 
@@ -204,63 +216,15 @@ int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em)
 {
     int rc = 0;
     do { /* at least once, so that a delay of this process does not pass for silence */
-        const uint64_t now_ns = ctl_now_ns();
-        uint64_t wait_ns = until_ns > now_ns ? until_ns - now_ns : 1;
+        const uint64_t began_ns = now_ns();
+        uint64_t wait_ns = until_ns > began_ns ? until_ns - began_ns : 1;
         if (wait_ns > PROGRESS_INTERVAL_NS) wait_ns = PROGRESS_INTERVAL_NS;
-        rc = client_watch_next(&f->watch, until_ns == SESSION_NEVER ? 0 : wait_ns, &f->status);
+        rc = client_watch_next(&f->watch, until_ns == FOLLOW_NEVER ? 0 : wait_ns, &f->status);
         f->gap = FOLLOW_NO_GAP;
         f->response = rc == 0 ? f->watch.response : NULL;
         if (rc == 0)
             rc = f->response->canceled ? client_status_error(&f->status) : take_response(f, em);
-    } while (rc == E_AGAIN && ctl_now_ns() < until_ns);
-    if (rc < 0 && rc != E_AGAIN && f->gap == FOLLOW_NO_GAP)
-        (void)ctl_fail(f->ctl, rc, &f->status, em);
+    } while (rc == E_AGAIN && now_ns() < until_ns);
     if (rc == E_COMPACTED) f->gap = FOLLOW_COMPACTED;
     return rc;
-}
-
-/* --- listing and watching --------------------------------------------------------------------- */
-
-static int list_keys(struct follower *f, const Etcdserverpb__RangeRequest *q, follow_fn take,
-                     void *arg, struct errmsg *em)
-{
-    Etcdserverpb__ResponseHeader none = ETCDSERVERPB__RESPONSE_HEADER__INIT;
-    const Etcdserverpb__RangeResponse *r = ctl_call(f->ctl, CTL_PERSISTENT, &q->base, em);
-    if (r == NULL) return CLI_ERROR;
-    Etcdserverpb__ResponseHeader *header = r->header != NULL ? r->header : &none;
-    f->cluster_id = header->cluster_id;
-    follow_range(f, bytes_of(q->key.data, q->key.len),
-                 bytes_of(q->range_end.data, q->range_end.len), header->revision);
-    return take(arg, FOLLOW_LISTED, header, r->n_kvs > 0 ? r->kvs[0] : NULL, em);
-}
-
-static int pass_changes(struct follower *f, follow_fn take, void *arg, struct errmsg *em)
-{
-    int status = follow_next(f, SESSION_NEVER, em) == 0 ? CLI_OK : CLI_ERROR;
-    for (size_t i = 0; status == CLI_OK && i < f->response->n_events; i++) {
-        const Mvccpb__Event *e = f->response->events[i];
-        const bool deleted = e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
-        status = take(arg, deleted ? FOLLOW_DELETED : FOLLOW_PUT, f->response->header, e->kv, em);
-    }
-    return f->gap == FOLLOW_NO_GAP ? status : FOLLOW_LIST_AGAIN;
-}
-
-int follow_keys(struct ctl *ctl, const Etcdserverpb__RangeRequest *request,
-                struct cli_out *warnings, follow_fn take, void *arg, struct errmsg *em)
-{
-    for (;;) {
-        struct follower f;
-        follow_init(&f, ctl);
-        int status = list_keys(&f, request, take, arg, em);
-        while (status == CLI_OK)
-            status = pass_changes(&f, take, arg, em);
-        follow_deinit(&f);
-        if (status != FOLLOW_LIST_AGAIN) return status == FOLLOW_DONE ? CLI_OK : status;
-        if (f.gap == FOLLOW_COMPACTED)
-            errmsg_set(em, "revisions were compacted before they could be watched");
-        if (f.gap != FOLLOW_NO_GAP && warnings != NULL)
-            cli_warn(warnings, "%s; continuing with the present state", em->text);
-        ctl_forget_error(ctl, em);
-        if (f.gap != FOLLOW_NO_GAP) thread_pause(FOLLOW_PAUSE_NS);
-    }
 }

@@ -8,7 +8,7 @@
  *
  * The identity does not apply to a file that a script has written since, which these revisions and
  * this time reveal. Otherwise a script that starts over in another cluster would never succeed. */
-#include "resume.h"
+#include "follow/resume.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -26,7 +26,12 @@
 
 enum { FILE_BYTES_MAX = 64, DIGITS = 16, IDENTITY_BYTES = RESUME_FIELDS * (DIGITS + 1) };
 
-#define USED_ELSEWHERE "%s was last used for %s; continuing after it"
+static void warn_of_reuse(const struct resume *r, const char *what)
+{
+    struct errmsg text = {""};
+    errmsg_set(&text, "%s was last used for %s; continuing after it", r->path, what);
+    r->warn(r->warn_arg, text.text);
+}
 
 static int open_identity(const struct resume *r, int flags)
 {
@@ -85,18 +90,21 @@ static int read_revision(struct resume *r, struct errmsg *em)
     int rc = file_read_all(os_disk(), r->path, &text, &why);
     if (rc == 0) rc = text_parse_int(text_trim(buf_bytes(&text)), 10, &r->revision, NULL);
     buf_deinit(&text);
-    if (rc == E_NOENT || (rc == 0 && r->revision > 0 && r->revision < INT64_MAX)) return CLI_OK;
-    if (rc != 0 && rc != E_INVAL && rc != E_TOOBIG) return cli_fail(em, CLI_ERROR, "%s", why.text);
-    return cli_fail(em, CLI_BAD_INPUT,
-                    "%s does not hold a revision; remove it or name another file", r->path);
+    if (rc == E_NOENT || (rc == 0 && r->revision > 0 && r->revision < INT64_MAX)) return 0;
+    if (rc != 0 && rc != E_INVAL && rc != E_TOOBIG) {
+        errmsg_set(em, "%s", why.text);
+        return rc;
+    }
+    errmsg_set(em, "%s does not hold a revision; remove it or name another file", r->path);
+    return E_INVAL;
 }
 
 int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
 {
     uint64_t *id = r->identity;
     const uint64_t range = (uint64_t)crc32c(w->key) << 32 | crc32c(w->end);
-    const int status = read_revision(r, em);
-    if (status == CLI_OK && r->revision > 0) {
+    const int rc = read_revision(r, em);
+    if (rc == 0 && r->revision > 0) {
         const uint64_t revision = (uint64_t)r->revision;
         read_identity(r);
         w->next = r->revision + 1;
@@ -105,18 +113,17 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
             r->cluster_id = id[RESUME_CLUSTER];
             r->lineage = id[RESUME_LINEAGE];
             r->is_awaited = revision == id[RESUME_AWAITED];
-            if (range != id[RESUME_RANGE])
-                cli_warn(r->warnings, USED_ELSEWHERE, r->path, "other keys");
+            if (range != id[RESUME_RANGE]) warn_of_reuse(r, "other keys");
         }
     }
     id[RESUME_RANGE] = range;
-    return status;
+    return rc;
 }
 
 static void warn_of_move(const struct resume *r, uint64_t cluster_id)
 {
     if (cluster_id != 0 && r->identity[RESUME_REFUSED] == 0 && r->identity[RESUME_CLUSTER] != 0)
-        cli_warn(r->warnings, USED_ELSEWHERE, r->path, "another cluster");
+        warn_of_reuse(r, "another cluster");
 }
 
 int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revision,
@@ -124,12 +131,12 @@ int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revisio
 {
     uint64_t *id = r->identity;
     char text[FILE_BYTES_MAX];
-    if (r->path == NULL || revision <= 0) return CLI_OK;
+    if (r->path == NULL || revision <= 0) return 0;
     const bool moved = id[RESUME_CLUSTER] != cluster.id;
     const uint64_t awaited = revision > cluster.reached ? (uint64_t)revision : 0;
     const bool same = !moved && awaited == id[RESUME_AWAITED] &&
                       cluster.lineage == id[RESUME_LINEAGE];
-    if (revision == r->revision && r->is_saved && same) return CLI_OK;
+    if (revision == r->revision && r->is_saved && same) return 0;
     if (moved) warn_of_move(r, cluster.id);
     id[RESUME_CLUSTER] = cluster.id;
     id[RESUME_LINEAGE] = cluster.lineage;
@@ -144,10 +151,10 @@ int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revisio
         rc = file_write_atomic(os_disk(), r->path, bytes_str(text), 0644, em);
     if (rc == 0) r->revision = revision;
     if (rc < 0) errmsg_prefix(em, "cannot write the resume file");
-    return rc < 0 ? CLI_ERROR : CLI_OK;
+    return rc;
 }
 
-int resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em)
+void resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em)
 {
     struct errmsg gap = *em;
     if (f->gap == FOLLOW_COMPACTED) {
@@ -156,6 +163,5 @@ int resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em)
         r->identity[RESUME_REFUSED] = modified_ns(r);
         (void)write_identity(r, em);
     }
-    return cli_fail(em, CLI_BAD_REVISION, "%s; read the keys again and remove %s", gap.text,
-                    r->path);
+    errmsg_set(em, "%s; read the keys again and remove %s", gap.text, r->path);
 }

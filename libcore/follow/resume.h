@@ -1,9 +1,9 @@
 /* The file of watch --resume-file: one decimal revision, the last one that was handled. Scripts may
  * replace it. Its cluster, lineage and range are in FILE.identity. One thread at a time. */
-#ifndef ETCD_CTL_RESUME_H
-#define ETCD_CTL_RESUME_H
+#ifndef FOLLOW_RESUME_H
+#define FOLLOW_RESUME_H
 
-#include "follower.h"
+#include "follow/follower.h"
 
 /* The fields of FILE.identity; see resume.c. */
 enum {
@@ -23,9 +23,12 @@ struct resume_cluster {
     int64_t reached; /* the highest revision that it is known to have had */
 };
 
+/* The caller sets the fields up to `warn_arg`, and zeroes the rest. */
 struct resume {
     const char *path; /* NULL: there is none */
-    struct cli_out *warnings;
+    /* Gets a warning that the file is used for other keys or another cluster than before. */
+    void (*warn)(void *arg, const char *text);
+    void *warn_arg;
     int64_t revision;    /* in the file; 0: none yet */
     uint64_t cluster_id; /* of the revision that was loaded; 0: unknown */
     uint64_t lineage;    /* likewise */
@@ -35,14 +38,17 @@ struct resume {
     bool is_saved; /* this run has written the identity */
 };
 
-/* Reads the file, if it exists, and has `w` begin after its revision. Returns an exit code. */
+/* Reads the file, if it exists, and has `w` begin after its revision.
+ * Errors, with `em`: E_INVAL it does not hold a revision; those of reading it. */
 int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em);
 
-/* Durably records `revision` of that cluster, if there is a file. Returns an exit code. */
+/* Durably records `revision` of that cluster, if there is a file.
+ * Errors, with `em`: those of writing. */
 int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revision,
                 struct errmsg *em);
 
-/* Describes the follower's gap, whose error is in `em`, and returns CLI_BAD_REVISION. */
-int resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em);
+/* Records that the file was refused for the follower's gap, whose description is in `em`, and adds
+ * the way on to that. */
+void resume_refuse(struct resume *r, const struct follower *f, struct errmsg *em);
 
 #endif
