@@ -151,24 +151,9 @@ static const char *path_of(struct utl *u, struct bytes a, const char *between, s
     return (const char *)kept.data;
 }
 
-static int targets_all(struct utl *u, const struct utl_restore_values *v,
-                       const struct config_cluster *c, struct offline_restore_target *t,
-                       size_t *count)
-{
-    if (c->count > MEMBERS_MAX) return E_TOOBIG;
-    for (*count = 0; *count < c->count; ++*count) {
-        const struct member *m = &c->members[*count];
-        t[*count] = (struct offline_restore_target){
-            .member = m, .data_dir = path_of(u, v->output_dir, "/", m->name)};
-        if (t[*count].data_dir == NULL) return E_NOMEM;
-    }
-    return 0;
-}
-
 /* Upstream's order: own URLs, the cluster, the name in it, and whether both say the same. */
 static int find_own(struct utl *u, const struct utl_restore_values *v,
-                    const struct config_cluster *c, struct offline_restore_target *t,
-                    struct errmsg *em)
+                    const struct config_cluster *c, const struct member **out, struct errmsg *em)
 {
     const struct member *own = config_cluster_named(c, v->name);
     if (own == NULL) {
@@ -178,9 +163,165 @@ static int find_own(struct utl *u, const struct utl_restore_values *v,
     }
     int rc = config_cluster_await_urls(own, v->peer_urls.items, v->peer_urls.count, utl_log(u), em);
     if (rc < 0) return rc == E_AGAIN ? E_CONFIG : rc;
-    t->member = own;
+    *out = own;
     return 0;
 }
+
+/* --- deciding --------------------------------------------------------------------------------- */
+
+/* One run. `v` is a copy of the flags, in which the chosen token and members replace the defaults.
+ */
+struct job {
+    struct utl *u;
+    struct utl_restore_values v;
+    int64_t bump;       /* the number in --bump-revision */
+    bool takes_members; /* from the snapshot */
+    struct restore_source source;
+    struct offline_restore_source input;
+    struct offline_restore_replay replay;
+    struct config_cluster cluster;
+    struct offline_restore_plan plan;
+    struct offline_restore_target targets[MEMBERS_MAX];
+    size_t count;
+    int64_t saved_revision; /* of the backup, after any replay */
+    int64_t revision;       /* of the result */
+};
+
+static bool given(const struct job *j, const char *flag)
+{
+    return utl_given(j->source.call, flag);
+}
+
+/* A single target is known, and can be marked, before its member is. */
+static int target_one(struct job *j)
+{
+    const struct utl_restore_values *v = &j->v;
+    j->count = 1;
+    j->targets[0].wal_dir = cli_text(v->wal_dir);
+    j->targets[0].data_dir = v->data_dir.len > 0 ? cli_text(v->data_dir)
+                                                 : path_of(j->u, v->name, ".etcd", BYTES_EMPTY);
+    return j->targets[0].data_dir == NULL ? E_NOMEM : 0;
+}
+
+static int target_all(struct job *j)
+{
+    const struct config_cluster *c = &j->cluster;
+    if (c->count > MEMBERS_MAX) return E_TOOBIG;
+    for (j->count = 0; j->count < c->count; j->count++) {
+        const char *dir = path_of(j->u, j->v.output_dir, "/", c->members[j->count].name);
+        if (dir == NULL) return E_NOMEM;
+        j->targets[j->count].data_dir = dir;
+    }
+    return 0;
+}
+
+/* Sets the cluster, and the members that this run writes, from --initial-cluster. */
+static int choose_members(struct job *j, struct errmsg *em)
+{
+    struct utl_restore_values *v = &j->v;
+    const struct config_cluster *c = &j->cluster;
+    int rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &j->u->arena,
+                                  &j->cluster, em);
+    if (rc == 0) rc = config_cluster_check_new(c, em);
+    if (rc < 0) return rc;
+    j->plan = (struct offline_restore_plan){.cluster = c, .members = c->members};
+    if (v->all) return target_all(j);
+    if (is_auto(v) && c->count > 1 && !v->only) {
+        errmsg_set(em,
+                   "--bump-revision auto would give each of the %zu members another revision; "
+                   "restore them in one run with --all, or give a number",
+                   c->count);
+        return E_CONFIG;
+    }
+    if (is_auto(v) && !given(j, "name")) v->name = c->members[0].name;
+    if (!is_auto(v) || given(j, "initial-advertise-peer-urls") ||
+        !bytes_eq(v->name, c->members[0].name))
+        return find_own(j->u, v, c, &j->plan.members, em);
+    return 0;
+}
+
+/* Separate runs for each member could not agree on a revision, neither with each other nor with
+ * upstream's tool. --mark-compacted=false asks for the history, as --bump-revision 0 does. */
+static bool raises_by_default(const struct job *j)
+{
+    return !given(j, "bump-revision") && !given(j, "mark-compacted") &&
+           (j->v.all || j->cluster.count == 1);
+}
+
+static int choose_revision(struct job *j, const struct offline_restore_content *content,
+                           struct errmsg *em)
+{
+    int rc = 0;
+    j->revision = j->saved_revision = content->revision;
+    j->plan.bump_revision = (uint64_t)j->bump;
+    if (is_auto(&j->v) || raises_by_default(j)) {
+        rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
+        if (rc < 0 && !is_auto(&j->v))
+            rc = restore_next_revision(&j->source, content->revision, &j->revision, em);
+        if (rc == 0) j->plan.bump_revision = (uint64_t)(j->revision - content->last_row);
+    } else if (j->bump > 0 && j->bump <= INT64_MAX - content->last_row) {
+        const int64_t bumped = content->last_row + j->bump;
+        if (bumped > j->revision) j->revision = bumped;
+        restore_warn_of_low_revision(&j->source, j->revision);
+    }
+    return rc;
+}
+
+/* Decides all that the flags alone determine. */
+static int choose_by_flags(struct job *j, struct errmsg *em)
+{
+    struct utl_restore_values *v = &j->v;
+    j->takes_members = is_auto(v) && !given(j, "initial-cluster");
+    if (is_auto(v) && !given(j, "initial-cluster-token")) {
+        v->token = restore_auto_token(j->u);
+        if (v->token.data == NULL) return E_NOMEM;
+    }
+    int rc = v->all ? 0 : target_one(j);
+    if (rc == 0) rc = url_list_clean(&j->u->arena, v->peer_urls.items, v->peer_urls.count, em);
+    return rc < 0 || j->takes_members ? rc : choose_members(j, em);
+}
+
+static int choose_by_content(struct job *j, const struct offline_restore_content *content,
+                             struct errmsg *em)
+{
+    int rc = 0;
+    if (j->takes_members) {
+        rc = restore_auto_members(j->u, content->members, &j->v.initial_cluster, em);
+        if (rc == 0) rc = choose_members(j, em);
+    }
+    return rc < 0 ? rc : choose_revision(j, content, em);
+}
+
+/* Returns the member/wal of `dir` if it has one, and otherwise `dir`. */
+static const char *segments_of(struct utl *u, struct bytes dir)
+{
+    const struct disk *d = u->tool.opts.disk;
+    struct datadir paths;
+    struct disk_stat st;
+    if (offline_dir_paths(d, cli_text(dir), NULL, &paths, NULL) < 0 ||
+        d->stat(d->arg, paths.wal, &st) < 0)
+        return cli_text(dir);
+    const struct bytes inner = arena_copy(&u->arena, bytes_str(paths.wal));
+    return cli_text(inner.data != NULL ? inner : dir);
+}
+
+static int choose_source(struct job *j, struct errmsg *em)
+{
+    const struct utl_restore_values *v = &j->v;
+    j->input = (struct offline_restore_source){.snapshot = cli_text(j->source.call->args.items[0]),
+                                               .skip_hash_check = v->skip_hash_check,
+                                               .wants_members = j->takes_members};
+    if (v->replay.len > 0) {
+        j->replay = (struct offline_restore_replay){.wal_dir = segments_of(j->u, v->replay),
+                                                    .to_revision = v->to_revision,
+                                                    .to_index = (uint64_t)v->to_index};
+        j->input.replay = &j->replay;
+    }
+    const char *target = j->count > 0 ? j->targets[0].data_dir : cli_text(v->output_dir);
+    return restore_source_find(&j->source, target, &j->input, em);
+}
+
+/* --- reporting -------------------------------------------------------------------------------- */
 
 /* One line a member, as upstream's tool has them. */
 static void log_added(const struct log *log, const struct config_cluster *c, const struct member *m)
@@ -208,163 +349,51 @@ static void log_replayed(struct utl *u, const struct offline_restore_replay *r)
         LOGF_INT("revision", r->revision), LOGF_UINT("index", r->index));
 }
 
-/* Returns the member/wal of `given` if it has one, and otherwise `given`. */
-static const char *segments_of(struct utl *u, struct bytes given)
+static void log_restored(const struct job *j)
 {
-    const struct disk *d = u->tool.opts.disk;
-    struct datadir dir;
-    struct disk_stat st;
-    if (offline_dir_paths(d, cli_text(given), NULL, &dir, NULL) < 0 ||
-        d->stat(d->arg, dir.wal, &st) < 0)
-        return cli_text(given);
-    const struct bytes inner = arena_copy(&u->arena, bytes_str(dir.wal));
-    return cli_text(inner.data != NULL ? inner : given);
-}
-
-static void log_restored(struct utl *u, const struct offline_restore *r,
-                         const struct offline_restore_target *t, size_t count)
-{
-    const struct log *log = utl_log(u);
-    if (log == NULL || r->dry_run) return;
-    utl_progress_end(u);
-    if (!r->to_bbolt)
+    const struct log *log = utl_log(j->u);
+    if (log == NULL || j->v.dry_run) return;
+    utl_progress_end(j->u);
+    if (!to_bbolt(&j->v))
         LOG(log, LOG_INFO, "wrote an LMDB store; upstream's server needs --to-storage bbolt");
-    for (size_t i = 0; i < r->cluster->count; i++)
-        log_added(log, r->cluster, &r->cluster->members[i]);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < j->cluster.count; i++)
+        log_added(log, &j->cluster, &j->cluster.members[i]);
+    for (const struct offline_restore_target *t = j->targets; t < j->targets + j->count; t++) {
         struct datadir dir;
-        if (datadir_init(&dir, t[i].data_dir, t[i].wal_dir) < 0) continue;
-        LOG(log, LOG_INFO, "restored snapshot", LOGF_STR("path", r->snapshot),
-            LOGF_STR("wal-dir", dir.wal), LOGF_STR("data-dir", t[i].data_dir),
+        if (datadir_init(&dir, t->data_dir, t->wal_dir) < 0) continue;
+        LOG(log, LOG_INFO, "restored snapshot", LOGF_STR("path", j->input.snapshot),
+            LOGF_STR("wal-dir", dir.wal), LOGF_STR("data-dir", t->data_dir),
             LOGF_STR("snap-dir", dir.snap));
     }
 }
 
 /* What starts each of them. */
-static void say_members(struct utl *u, const struct utl_restore_values *v,
-                        const struct offline_restore_target *t, size_t count)
+static void say_members(const struct job *j)
 {
-    for (size_t i = 0; i < count; i++) {
-        const struct member *m = t[i].member;
-        cli_put(&u->out, "--name=");
-        cli_put_visible(&u->out, m->name);
-        cli_printf_visible(&u->out, " --data-dir=%s --initial-advertise-peer-urls=", t[i].data_dir);
+    struct cli_out *out = &j->u->out;
+    for (size_t i = 0; i < j->count; i++) {
+        const struct member *m = &j->plan.members[i];
+        cli_put(out, "--name=");
+        cli_put_visible(out, m->name);
+        cli_printf_visible(out,
+                           " --data-dir=%s --initial-advertise-peer-urls=", j->targets[i].data_dir);
         for (size_t k = 0; k < m->peer_url_count; k++) {
-            cli_put(&u->out, k == 0 ? "" : ",");
-            cli_put_visible(&u->out, m->peer_urls[k]);
+            cli_put(out, k == 0 ? "" : ",");
+            cli_put_visible(out, m->peer_urls[k]);
         }
-        cli_printf_visible(&u->out, " --initial-cluster=%s --initial-cluster-token=%s\n",
-                           cli_text(v->initial_cluster), cli_text(v->token));
+        cli_printf_visible(out, " --initial-cluster=%s --initial-cluster-token=%s\n",
+                           cli_text(j->v.initial_cluster), cli_text(j->v.token));
     }
-}
-
-/* One run. `v` is a copy of the flags, in which --bump-revision auto replaces the defaults. */
-struct job {
-    struct utl_restore_values v;
-    struct restore_source source;
-    struct offline_restore restore;
-    struct config_cluster cluster;
-    struct offline_restore_target targets[MEMBERS_MAX];
-    size_t count;
-    int64_t saved_revision; /* of the backup, after any replay */
-    int64_t revision;       /* of the result */
-};
-
-static int find_source(void *arg, struct errmsg *em)
-{
-    struct job *j = arg;
-    const char *target = j->count > 0 ? j->targets[0].data_dir : cli_text(j->v.output_dir);
-    return restore_source_find(&j->source, target, &j->restore, em);
-}
-
-/* Sets the cluster and the targets from --initial-cluster. */
-static int plan(struct job *j, struct errmsg *em)
-{
-    struct utl *u = j->source.u;
-    struct utl_restore_values *v = &j->v;
-    const struct config_cluster *c = &j->cluster;
-    int rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &u->arena,
-                                  &j->cluster, em);
-    if (rc == 0) rc = config_cluster_check_new(c, em);
-    if (rc < 0 || v->all) return rc < 0 ? rc : targets_all(u, v, c, j->targets, &j->count);
-    if (is_auto(v) && c->count > 1 && !v->only) {
-        errmsg_set(em,
-                   "--bump-revision auto would give each of the %zu members another revision; "
-                   "restore them in one run with --all, or give a number",
-                   c->count);
-        return E_CONFIG;
-    }
-    if (is_auto(v) && !utl_given(j->source.call, "name")) v->name = c->members[0].name;
-    if (!is_auto(v) || utl_given(j->source.call, "initial-advertise-peer-urls") ||
-        !bytes_eq(v->name, c->members[0].name))
-        return find_own(u, v, c, &j->targets[0], em);
-    j->targets[0].member = &c->members[0];
-    return 0;
-}
-
-/* Separate runs for each member could not agree on a revision, neither with each other nor with
- * upstream's tool. --mark-compacted=false asks for the history, as --bump-revision 0 does. */
-static bool raises_by_default(const struct job *j)
-{
-    return !utl_given(j->source.call, "bump-revision") &&
-           !utl_given(j->source.call, "mark-compacted") && (j->v.all || j->cluster.count == 1);
-}
-
-static int complete(void *arg, const struct offline_restore_content *content, size_t *count,
-                    struct errmsg *em)
-{
-    struct job *j = arg;
-    struct offline_restore *r = &j->restore;
-    int rc = 0;
-    if (r->wants_members) {
-        rc = restore_auto_members(j->source.u, content->members, &j->v.initial_cluster, em);
-        if (rc == 0) rc = plan(j, em);
-        if (rc < 0) return rc;
-        *count = j->count;
-    }
-    j->revision = j->saved_revision = content->revision;
-    if (is_auto(&j->v) || raises_by_default(j)) {
-        rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
-        if (rc < 0 && !is_auto(&j->v))
-            rc = restore_next_revision(&j->source, content->revision, &j->revision, em);
-        if (rc == 0) r->bump_revision = (uint64_t)(j->revision - content->last_row);
-        r->mark_compacted = true;
-    } else if (r->bump_revision > 0 &&
-               r->bump_revision <= (uint64_t)(INT64_MAX - content->last_row)) {
-        const int64_t bumped = content->last_row + (int64_t)r->bump_revision;
-        if (bumped > j->revision) j->revision = bumped;
-        restore_warn_of_low_revision(&j->source, j->revision);
-    }
-    return rc;
-}
-
-/* A single target is known, and can be marked, before its member is. */
-static int prepare(struct job *j, struct errmsg *em)
-{
-    struct utl *u = j->source.u;
-    struct utl_restore_values *v = &j->v;
-    if (is_auto(v) && !utl_given(j->source.call, "initial-cluster-token"))
-        v->token = restore_auto_token(u);
-    if (!v->all) {
-        j->count = 1;
-        j->targets[0].wal_dir = cli_text(v->wal_dir);
-        j->targets[0].data_dir = v->data_dir.len > 0 ? cli_text(v->data_dir)
-                                                     : path_of(u, v->name, ".etcd", BYTES_EMPTY);
-        if (j->targets[0].data_dir == NULL) return E_NOMEM;
-    }
-    if (is_auto(v) && v->token.data == NULL) return E_NOMEM;
-    const int rc = url_list_clean(&u->arena, v->peer_urls.items, v->peer_urls.count, em);
-    return rc < 0 || j->restore.wants_members ? rc : plan(j, em);
 }
 
 /* Shows what the operator has to check before any member is stopped. */
-static void summarize(const struct job *j, const struct offline_restore_replay *replay)
+static void summarize(const struct job *j)
 {
-    struct cli_out *out = &j->source.u->err;
-    (void)cli_out_flush(&j->source.u->out);
+    struct cli_out *out = &j->u->err;
+    (void)cli_out_flush(&j->u->out);
     restore_source_describe(&j->source);
-    const bool replays = replay->wal_dir != NULL;
-    cli_printf(out, "Revision: %" PRId64, replays ? replay->from_revision : j->saved_revision);
+    const bool replays = j->input.replay != NULL;
+    cli_printf(out, "Revision: %" PRId64, replays ? j->replay.from_revision : j->saved_revision);
     if (replays) cli_printf(out, ", replayed to %" PRId64, j->saved_revision);
     if (j->revision != j->saved_revision) cli_printf(out, ", raised to %" PRId64, j->revision);
     cli_put(out, "\n");
@@ -376,79 +405,73 @@ static void summarize(const struct job *j, const struct offline_restore_replay *
  * numeric restores leave only the members in the output directory, where scripts list them. */
 static bool needs_receipt(const struct job *j)
 {
-    const bool is_ahead = j->restore.bump_revision / BACKUP_REVISIONS_PER_MS >=
-                          (uint64_t)backup_time_now_ms();
-    return j->v.all && !j->v.dry_run && (is_auto(&j->v) || (is_ahead && !raises_by_default(j)));
+    const bool is_ahead = j->bump / BACKUP_REVISIONS_PER_MS >= backup_time_now_ms();
+    return j->v.all && !j->v.dry_run && (is_auto(&j->v) || is_ahead);
 }
 
-static int conclude(struct job *j, const struct offline_restore_replay *replay, struct errmsg *em)
+static int conclude(const struct job *j, struct errmsg *em)
 {
-    struct utl *u = j->source.u;
+    struct utl *u = j->u;
     const struct utl_restore_values *v = &j->v;
+    if (j->input.replay != NULL) log_replayed(u, &j->replay);
     if (needs_receipt(j)) {
         int rc = restore_auto_receipt(u, cli_text(v->output_dir), &j->cluster, j->revision, em);
         if (rc < 0) return rc;
     }
-    if (j->source.by_time) restore_time_report(&j->source, replay->index);
+    if (j->source.by_time) restore_time_report(&j->source, j->replay.index);
     if (raises_by_default(j) && !v->dry_run) {
         LOG(utl_log(u), LOG_INFO,
             "raised the revision and marked it compacted; --bump-revision 0 keeps the history",
             LOGF_INT("snapshot-revision", j->saved_revision), LOGF_INT("revision", j->revision));
     }
-    log_restored(u, &j->restore, j->targets, j->count);
+    log_restored(j);
     if (!v->all && !is_auto(v)) return 0;
-    say_members(u, v, j->targets, j->count);
-    if (!u->globals.quiet) summarize(j, replay);
+    say_members(j);
+    if (!u->globals.quiet) summarize(j);
     return 0;
 }
 
-static int restore(struct job *j, int64_t bump, struct errmsg *em)
+/* --- in order --------------------------------------------------------------------------------- */
+
+/* The targets are marked as soon as they are known, since finding and reading the source is slow. */
+static int run_steps(struct job *j, struct offline_restore *r, struct errmsg *em)
 {
-    struct restore_source *source = &j->source;
-    struct utl *u = source->u;
-    const struct utl_restore_values *v = &j->v;
-    struct offline_restore *r = &j->restore;
-    struct offline_restore_replay replay = {.to_revision = v->to_revision,
-                                            .to_index = (uint64_t)v->to_index};
-    if (v->replay.len > 0) replay.wal_dir = segments_of(u, v->replay);
-    *r = (struct offline_restore){.opts = &u->tool.opts,
-                                  .snapshot = cli_text(source->call->args.items[0]),
-                                  .cluster = &j->cluster,
-                                  .bump_revision = (uint64_t)bump,
-                                  .mark_compacted = v->mark_compacted || is_auto(v),
-                                  .skip_hash_check = v->skip_hash_check,
-                                  .to_bbolt = to_bbolt(v),
-                                  .dry_run = v->dry_run,
-                                  .find_source = find_source,
-                                  .complete = complete,
-                                  .wants_members = is_auto(v) &&
-                                                   !utl_given(source->call, "initial-cluster"),
-                                  .arg = j};
-    utl_warn_of_format(u, source->call);
-    int rc = prepare(j, em);
+    struct offline_restore_content content;
+    const bool knows_targets = j->count > 0;
+    int rc = knows_targets ? offline_restore_mark(r, j->targets, j->count, em) : 0;
+    if (rc == 0) rc = choose_source(j, em);
+    if (rc == 0) rc = offline_restore_read(r, &j->input, &content, em);
+    if (rc == 0) rc = choose_by_content(j, &content, em);
+    if (rc == 0 && !knows_targets) rc = offline_restore_mark(r, j->targets, j->count, em);
+    return rc < 0 ? rc : offline_restore_write(r, &j->plan, em);
+}
+
+static int restore(struct job *j, struct errmsg *em)
+{
+    const struct offline_restore_mode mode = {.to_bbolt = to_bbolt(&j->v), .dry_run = j->v.dry_run};
+    struct offline_restore *r = NULL;
+    utl_warn_of_format(j->u, j->source.call);
+    int rc = choose_by_flags(j, em);
+    if (rc == 0) rc = offline_restore_new(&j->u->tool.opts, mode, &r);
     if (rc < 0) return rc;
-    r->replay = v->replay.len > 0 ? &replay : NULL;
-    rc = offline_restore(r, j->targets, j->count, em);
-    if (rc < 0) restore_source_advise(source, r, rc, em);
-    if (rc == 0 && r->replay != NULL) log_replayed(u, &replay);
-    r->replay = NULL;
-    return rc < 0 ? rc : conclude(j, &replay, em);
+    rc = offline_restore_end(r, run_steps(j, r, em), em);
+    if (rc < 0) restore_source_advise(&j->source, &j->input, rc, em);
+    return rc < 0 ? rc : conclude(j, em);
 }
 
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct utl *u = arg;
     const struct utl_restore_values *v = call->values;
-    struct job j = {.v = *v,
-                    .source = {.u = u, .call = call, .by_time = utl_given(call, "to-time")}};
-    int64_t bump = 0;
-    int status = parse_bump(v, call, &bump, em);
-    if (status == CLI_OK) status = check_flags(v, call, bump, em);
+    struct job j = {
+        .u = u, .v = *v, .source = {.u = u, .call = call, .by_time = utl_given(call, "to-time")}};
+    int status = parse_bump(v, call, &j.bump, em);
+    if (status == CLI_OK) status = check_flags(v, call, j.bump, em);
     if (status == CLI_OK) status = check_only(v, call, em);
     if (status == CLI_OK && j.source.by_time)
         status = restore_time_parse(v->to_time, &j.source.time_ms, em);
     if (status != CLI_OK) return status;
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = bytes_str("")});
-    return utl_job_end(u, restore(&j, bump, em), em);
+    return utl_job_end(u, restore(&j, em), em);
 }

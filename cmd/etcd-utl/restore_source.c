@@ -82,7 +82,7 @@ static void mention_archive(struct restore_source *s, const struct backup_manife
 }
 
 static int from_directory(struct restore_source *s, const struct backup_wish *wish,
-                          struct offline_restore *r, struct errmsg *em)
+                          struct offline_restore_source *r, struct errmsg *em)
 {
     struct backup_manifest *m = &s->chosen;
     int rc = backup_choose(&s->given, wish, m, em);
@@ -242,8 +242,8 @@ static void classify(struct restore_source *s)
               "not from its own; --all does that");
 }
 
-int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
-                        struct errmsg *em)
+int restore_source_find(struct restore_source *s, const char *target,
+                        struct offline_restore_source *r, struct errmsg *em)
 {
     struct offline_tool *tool = &s->u->tool;
     struct backup_wish wish = {.skipped = print_skipped, .offer = restore_offer, .arg = s};
@@ -294,7 +294,7 @@ static void offer_up_to_gap(struct restore_source *s, const struct offline_resto
     restore_offer(s, (struct backup_option){m, replay->index != 0 ? BACKUP_TO_GAP : BACKUP_ALONE});
 }
 
-void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
+void restore_source_advise(struct restore_source *s, const struct offline_restore_source *r, int rc,
                            struct errmsg *em)
 {
     utl_progress_end(s->u);

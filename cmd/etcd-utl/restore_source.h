@@ -31,14 +31,14 @@ struct restore_source {
  *
  * Errors: E_INVAL the user has to choose, and the commands have been printed; those of
  *         backup_cut_find(), backup_choose() and offline_spool_stdin(). */
-int restore_source_find(struct restore_source *s, const char *target, struct offline_restore *r,
-                        struct errmsg *em);
+int restore_source_find(struct restore_source *s, const char *target,
+                        struct offline_restore_source *r, struct errmsg *em);
 
 /* After that: prints a line with the backup's name and date. */
 void restore_source_describe(const struct restore_source *s);
 
 /* After the restore has failed with `rc`: prints what else can be restored, and refers to it. */
-void restore_source_advise(struct restore_source *s, const struct offline_restore *r, int rc,
+void restore_source_advise(struct restore_source *s, const struct offline_restore_source *r, int rc,
                            struct errmsg *em);
 
 /* --- --to-time (restore_time.c) --- */

@@ -66,9 +66,8 @@ static bool wal_dir_is_free(const struct offline_opts *o, const struct offline_r
     return os_disk_dir_is_fixed(t->wal_dir) || killed || holds(o, t->wal_dir, "lost+found");
 }
 
-int offline_restore_check_targets(const struct offline_opts *o,
-                                  const struct offline_restore_target *t, size_t count,
-                                  struct errmsg *em)
+static int check_targets(const struct offline_opts *o, const struct offline_restore_target *t,
+                         size_t count, struct errmsg *em)
 {
     for (size_t i = 0; i < count; i++) {
         if (!dir_is_free(o, t[i].data_dir, DATADIR_RESTORING, "")) {
@@ -154,15 +153,29 @@ static int hash_end(struct hashing *h, int rc, struct errmsg *em)
     return h->rc < 0 ? h->rc : rc;
 }
 
-static const char *name_of(const struct offline_restore *r)
+struct offline_restore {
+    const struct offline_opts *opts;
+    struct offline_restore_mode mode;
+    struct arena arena;
+    struct offline__restore_dir *dirs; /* NULL until they are marked */
+    size_t count;
+    struct offline_restore_source source;
+    struct offline_spool unpacked;
+    struct hashing hash;
+    struct offline_db *db;
+    int64_t latest;             /* the revision of the last row of `db` */
+    struct storage_state state; /* of `db`, with `wants_members` */
+};
+
+static const char *name_of(const struct offline_restore_source *s)
 {
-    return r->name != NULL ? r->name : r->snapshot;
+    return s->name != NULL ? s->name : s->snapshot;
 }
 
 /* What the file's length tells, and how much of it is to be hashed: `*hashed_bytes` 0 for nothing. */
-static int check_trailer(const struct offline_restore *r, uint64_t *hashed_bytes, struct errmsg *em)
+static int check_trailer(const struct offline_opts *o, const struct offline_restore_source *r,
+                         uint64_t *hashed_bytes, struct errmsg *em)
 {
-    const struct offline_opts *o = r->opts;
     struct disk_stat st;
     int rc = o->disk->stat(o->disk->arg, r->snapshot, &st);
     if (rc < 0 || st.is_dir) {
@@ -251,7 +264,7 @@ static int put_raised(void *arg, enum table t, struct bytes key, struct bytes va
 }
 
 static int put_meta(struct offline__restore_rows *rows, struct arena *a,
-                    const struct offline_restore *r, int64_t latest)
+                    const struct offline_restore_plan *r, int64_t latest)
 {
     uint8_t index[8], term[8];
     endian_store_be64(index, r->cluster->count);
@@ -286,8 +299,8 @@ static void sort_rows(struct offline__restore_rows *rows)
     rows->count = kept;
 }
 
-int offline__restore_rows(const struct offline_restore *r, struct offline_db *db, int64_t latest,
-                          struct arena *arena, struct offline__restore_rows *out, struct errmsg *em)
+static int plan_rows(const struct offline_restore_plan *r, struct offline_db *db, int64_t latest,
+                     struct arena *arena, struct offline__restore_rows *out, struct errmsg *em)
 {
     struct offline__restore_rows rows = {.rows = NULL};
     int rc = drop_table(&rows, arena, db, TABLE_MEMBERS, em);
@@ -355,16 +368,15 @@ int offline__seek_latest(const struct backend *b, int64_t *latest)
 }
 
 /* The copy of a backup into LMDB validates it, which saves a pass. A scan also names any fault. */
-static int find_latest(const struct offline_restore *r, struct offline_db *db, int64_t *latest,
-                       struct errmsg *em)
+static int find_latest(struct offline_restore *r, struct errmsg *em)
 {
-    const bool copies = offline_db_info(db)->kind == OFFLINE_BBOLT && !r->to_bbolt && !r->dry_run &&
-                        r->replay == NULL;
-    return copies && offline__seek_latest(offline_db_face(db), latest) == 0 ? 0
-                                                                            : scan(db, latest, em);
+    const bool copies = offline_db_info(r->db)->kind == OFFLINE_BBOLT && !r->mode.to_bbolt &&
+                        !r->mode.dry_run && r->source.replay == NULL;
+    if (copies && offline__seek_latest(offline_db_face(r->db), &r->latest) == 0) return 0;
+    return scan(r->db, &r->latest, em);
 }
 
-static int bump_fits(const struct offline_restore *r, int64_t latest, struct errmsg *em)
+static int bump_fits(const struct offline_restore_plan *r, int64_t latest, struct errmsg *em)
 {
     if (r->bump_revision <= (uint64_t)(INT64_MAX - latest)) return 0;
     errmsg_set(em, "--bump-revision %llu would exceed the largest possible revision",
@@ -407,75 +419,73 @@ static void warn_of_password(void *arg, struct bytes user)
     o->warn(o->warn_arg, text.text);
 }
 
-static void warn_of_result(const struct offline_restore *r, struct offline_db *db)
+static void warn_of_result(const struct offline_restore *r)
 {
     struct offline_opts o = *r->opts;
     struct errmsg ignored = {""};
     if (o.warn == NULL) return;
-    warn_of_alarms(&o, db);
-    if (!r->is_member && r->replay == NULL && !offline_db_info(db)->has_trailer)
-        offline_warn_of_wal(&o, r->snapshot, true);
-    if (r->to_bbolt)
-        (void)convert_count_unportable_users(offline_db_source(db), warn_of_password, &o, &ignored);
+    warn_of_alarms(&o, r->db);
+    if (!r->source.is_member && r->source.replay == NULL && !offline_db_info(r->db)->has_trailer)
+        offline_warn_of_wal(&o, r->source.snapshot, true);
+    if (r->mode.to_bbolt)
+        (void)convert_count_unportable_users(offline_db_source(r->db), warn_of_password, &o,
+                                             &ignored);
 }
 
-static int make_all(const struct offline_restore *r, struct convert_copy *copy,
-                    const struct offline_restore_target *t, struct offline__restore_dir *dirs,
-                    size_t count, struct errmsg *em)
+static int make_all(struct offline_restore *r, const struct offline_restore_plan *plan,
+                    struct convert_copy *copy, struct errmsg *em)
 {
     int rc = 0;
-    for (size_t i = 0; i < count && rc == 0; i++) {
-        rc = convert_stage(copy, dirs[i].db, NULL, em);
+    for (size_t i = 0; i < r->count && rc == 0; i++) {
+        rc = convert_stage(copy, r->dirs[i].db, NULL, em);
         copy->observe = NULL; /* the check has seen all rows */
-        if (rc == 0) rc = offline__restore_dir_log(&dirs[i], r->cluster, t[i].member, em);
+        if (rc == 0)
+            rc = offline__restore_dir_log(&r->dirs[i], plan->cluster, &plan->members[i], em);
     }
     return rc;
 }
 
-static int restore_from(const struct offline_restore *r, struct offline_db *db, int64_t latest,
-                        const struct offline_restore_target *t, struct offline__restore_dir *dirs,
-                        size_t count, struct offline_usable *check, struct arena *arena,
-                        struct errmsg *em)
+static int restore_from(struct offline_restore *r, const struct offline_restore_plan *plan,
+                        struct offline_usable *check, struct errmsg *em)
 {
-    ASSERT(count > 0 && (r->bump_revision > 0) == r->mark_compacted);
     struct offline__restore_rows rows;
-    int rc = bump_fits(r, latest, em);
-    if (rc == 0) rc = offline__restore_rows(r, db, latest, arena, &rows, em);
-    if (rc == E_CORRUPT) (void)scan(db, &latest, em); /* a cursor does not name the page */
-    if (rc < 0 || r->dry_run) return rc;
-    const struct config_cluster *c = r->cluster;
-    struct convert_copy copy = {.from = offline_db_source(db),
-                                .to_bbolt = r->to_bbolt,
+    int rc = bump_fits(plan, r->latest, em);
+    if (rc == 0) rc = plan_rows(plan, r->db, r->latest, &r->arena, &rows, em);
+    if (rc == E_CORRUPT) (void)scan(r->db, &r->latest, em); /* a cursor does not name the page */
+    if (rc < 0 || r->mode.dry_run) return rc;
+    const struct config_cluster *c = plan->cluster;
+    struct convert_copy copy = {.from = offline_db_source(r->db),
+                                .to_bbolt = r->mode.to_bbolt,
                                 .is_revision = is_revision,
                                 .observe = offline_usable_row,
                                 .observe_arg = check,
                                 .overlay = rows.rows,
                                 .overlay_count = rows.count,
                                 .intent = {c->count, c->members, c->count}};
-    return make_all(r, &copy, t, dirs, count, em);
+    return make_all(r, plan, &copy, em);
 }
 
 /* Opens the snapshot, through a temporary copy if it is compressed, starts its hash, and finds
- * its last revision. Close `*db` in any case. */
-static int look_into(const struct offline_restore *r, struct offline_spool *copy, struct hashing *h,
-                     struct offline_db **db, int64_t *latest, struct errmsg *em)
+ * its last revision. */
+static int look_into(struct offline_restore *r, struct errmsg *em)
 {
-    struct offline_restore plain = *r;
+    const struct offline_restore_source *s = &r->source;
+    struct offline_restore_source plain = *s;
     struct offline_opts spooling = *r->opts;
-    if (r->spool_dir != NULL) spooling.temp_dir = r->spool_dir;
-    int rc = offline_spool_unpack(&spooling, r->snapshot, name_of(r), copy, em);
+    if (s->spool_dir != NULL) spooling.temp_dir = s->spool_dir;
+    int rc = offline_spool_unpack(&spooling, s->snapshot, name_of(s), &r->unpacked, em);
     if (rc > 0) {
-        plain.snapshot = copy->path;
-        plain.name = name_of(r);
+        plain.snapshot = r->unpacked.path;
+        plain.name = name_of(s);
     }
-    if (rc >= 0) rc = check_trailer(&plain, &h->file_bytes, em);
+    if (rc >= 0) rc = check_trailer(r->opts, &plain, &r->hash.file_bytes, em);
     if (rc < 0) return rc;
-    h->path = plain.snapshot;
-    hash_begin(h);
-    rc = offline_db_open_as(r->opts, plain.snapshot, plain.name, db, em);
-    if (rc == 0) rc = find_latest(r, *db, latest, em);
+    r->hash.path = plain.snapshot;
+    hash_begin(&r->hash);
+    rc = offline_db_open_as(r->opts, plain.snapshot, plain.name, &r->db, em);
+    if (rc == 0) rc = find_latest(r, em);
     /* A replay takes long, and prints what it finds. */
-    return r->replay != NULL ? hash_end(h, rc, em) : rc;
+    return s->replay != NULL ? hash_end(&r->hash, rc, em) : rc;
 }
 
 /* Version 3.0 is no sign of etcd 3.5 or older: every cluster has it until all its founders have
@@ -520,114 +530,117 @@ static int check_old_members(const struct offline_opts *o, struct offline_db *db
     return 0;
 }
 
-static int open_source(const struct offline_restore *r, struct offline_spool *copy,
-                       struct hashing *h, struct offline_db **db, int64_t *latest,
-                       struct errmsg *em)
+static int open_source(struct offline_restore *r, struct errmsg *em)
 {
+    const struct offline_restore_source *s = &r->source;
     bool knows_members = false;
-    int rc = r->is_member ? offline_db_open_member(r->opts, r->snapshot, r->replay == NULL, db,
+    int rc = s->is_member ? offline_db_open_member(r->opts, s->snapshot, s->replay == NULL, &r->db,
                                                    &knows_members, em)
-                          : look_into(r, copy, h, db, latest, em);
-    if (rc == 0 && r->is_member) rc = find_latest(r, *db, latest, em);
+                          : look_into(r, em);
+    if (rc == 0 && s->is_member) rc = find_latest(r, em);
     /* A replay may raise the version, but corrects no row. */
-    const bool is_old = rc == 0 && r->wants_members && !knows_members &&
-                        members_match(*db, is_of_old_etcd);
-    if (rc == 0 && r->replay != NULL) rc = offline__restore_replay(r->replay, db, latest, em);
-    return rc == 0 && is_old ? check_old_members(r->opts, *db, em) : rc;
+    const bool is_old = rc == 0 && s->wants_members && !knows_members &&
+                        members_match(r->db, is_of_old_etcd);
+    if (rc == 0 && s->replay != NULL)
+        rc = offline__restore_replay(s->replay, &r->db, &r->latest, em);
+    return rc == 0 && is_old ? check_old_members(r->opts, r->db, em) : rc;
 }
 
 /* The copy has shown the source to the check. But its faults may all be in rows that the restore
  * has replaced, such as those of members, so the result has the last word. */
 static int check_result(const struct offline_restore *r, struct offline_usable *source,
-                        const struct offline__restore_dir *dir, struct errmsg *em)
+                        struct errmsg *em)
 {
+    const bool dry_run = r->mode.dry_run;
     struct errmsg why = {""};
     int rc = offline_usable_end(source, &why);
-    if (rc == E_CORRUPT && !r->dry_run)
-        rc = offline_check_usable_file(r->opts, dir->db, OFFLINE_TO_START, &why);
+    if (rc == E_CORRUPT && !dry_run)
+        rc = offline_check_usable_file(r->opts, r->dirs[0].db, OFFLINE_TO_START, &why);
     if (rc < 0) *em = why;
     if (rc == E_CORRUPT)
-        errmsg_set(em, "no member can start on %s: %s; restore another backup%s", name_of(r),
-                   why.text,
-                   r->dry_run ? ", unless that row is of a member, which a restore replaces" : "");
+        errmsg_set(em, "no member can start on %s: %s; restore another backup%s",
+                   name_of(&r->source), why.text,
+                   dry_run ? ", unless that row is of a member, which a restore replaces" : "");
     return rc;
 }
 
-static int place_all(const struct offline_restore *r, struct offline__restore_dir *dirs,
-                     size_t count, struct errmsg *em)
+/* --- the steps -------------------------------------------------------------------------------- */
+
+int offline_restore_new(const struct offline_opts *o, struct offline_restore_mode mode,
+                        struct offline_restore **out)
 {
-    int rc = 0;
-    for (size_t i = 0; i < count && rc == 0 && !r->dry_run; i++)
-        rc = offline__restore_dir_place(&dirs[i], em);
-    return rc;
+    struct offline_restore *r = alloc_new(o->alloc, sizeof *r);
+    if (r == NULL) return E_NOMEM;
+    *r = (struct offline_restore){.opts = o, .mode = mode, .hash.o = o};
+    arena_init(&r->arena, o->alloc, SIZE_MAX / 2);
+    *out = r;
+    return 0;
 }
 
-/* Gives `*out` in `arena`, also after an error, unless it stays NULL. */
-static int mark_all(const struct offline_restore *r, const struct offline_restore_target *t,
-                    size_t count, struct arena *arena, struct offline__restore_dir **out,
-                    struct errmsg *em)
+int offline_restore_mark(struct offline_restore *r, const struct offline_restore_target *t,
+                         size_t count, struct errmsg *em)
 {
-    struct offline__restore_dir *dirs = *out = arena_zero(arena, count * sizeof *dirs);
-    int rc = dirs == NULL ? E_NOMEM : offline_restore_check_targets(r->opts, t, count, em);
-    for (size_t i = 0; i < count && rc == 0 && !r->dry_run; i++) {
-        rc = offline__restore_dir_init(&dirs[i], r->opts, &t[i], em);
-        if (rc == 0) rc = offline__restore_dir_begin(&dirs[i], em);
+    ASSERT(r->dirs == NULL);
+    ASSERT(count > 0);
+    r->dirs = arena_zero(&r->arena, count * sizeof *r->dirs);
+    if (r->dirs == NULL) return E_NOMEM;
+    r->count = count;
+    int rc = check_targets(r->opts, t, count, em);
+    for (size_t i = 0; i < count && rc == 0 && !r->mode.dry_run; i++) {
+        rc = offline__restore_dir_init(&r->dirs[i], r->opts, &t[i], em);
+        if (rc == 0) rc = offline__restore_dir_begin(&r->dirs[i], em);
     }
     return rc;
 }
 
-static int complete(const struct offline_restore *r, struct offline_db *db, int64_t latest,
-                    size_t *count, struct errmsg *em)
+int offline_restore_read(struct offline_restore *r, const struct offline_restore_source *source,
+                         struct offline_restore_content *out, struct errmsg *em)
 {
-    struct storage_state state = {0};
+    ASSERT(r->db == NULL);
     struct offline__marks marks = {0};
     struct errmsg ignored = {""};
-    if (r->complete == NULL) return 0;
-    int rc = r->wants_members ? offline_dir_read_state(db, &state, em) : 0;
-    (void)offline__marks_read(db, &marks, &ignored); /* the copy reports any damage */
-    const struct offline_restore_content content = {latest, offline__revision(&marks, latest),
-                                                    state.members};
-    if (rc == 0) rc = r->complete(r->arg, &content, count, em);
-    storage_state_deinit(&state);
+    r->source = *source;
+    int rc = open_source(r, em);
+    if (rc == 0 && source->wants_members) rc = offline_dir_read_state(r->db, &r->state, em);
+    if (rc < 0) return rc;
+    (void)offline__marks_read(r->db, &marks, &ignored); /* the copy reports any damage */
+    *out = (struct offline_restore_content){.last_row = r->latest,
+                                            .revision = offline__revision(&marks, r->latest),
+                                            .members = r->state.members};
+    return 0;
+}
+
+int offline_restore_write(struct offline_restore *r, const struct offline_restore_plan *plan,
+                          struct errmsg *em)
+{
+    ASSERT(r->db != NULL);
+    ASSERT(r->dirs != NULL);
+    ASSERT(plan->members + r->count <= plan->cluster->members + plan->cluster->count);
+    struct offline_usable *check = NULL;
+    int rc = offline_usable_new(r->db, &check, em);
+    if (rc == 0) rc = restore_from(r, plan, check, em);
+    rc = hash_end(&r->hash, rc, em);
+    if (rc == 0) rc = check_result(r, check, em);
+    offline_usable_free(check);
+    if (rc == 0) rc = offline_db_outcome(r->db, 0, em);
+    for (size_t i = 0; i < r->count && rc == 0 && !r->mode.dry_run; i++)
+        rc = offline__restore_dir_place(&r->dirs[i], em);
+    if (rc == 0) warn_of_result(r);
     return rc;
 }
 
-static int mark_and_find(const struct offline_restore *r, const struct offline_restore_target *t,
-                         size_t count, struct arena *arena, struct offline__restore_dir **dirs,
-                         struct errmsg *em)
+int offline_restore_end(struct offline_restore *r, int rc, struct errmsg *em)
 {
-    const int rc = count > 0 ? mark_all(r, t, count, arena, dirs, em) : 0;
-    return rc == 0 && r->find_source != NULL ? r->find_source(r->arg, em) : rc;
-}
-
-int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
-                    size_t count, struct errmsg *em)
-{
-    struct offline_db *db = NULL;
-    struct offline_spool copy = {.fd = 0};
-    struct offline_usable *check = NULL;
-    struct hashing hash = {.o = r->opts};
-    struct arena arena;
-    int64_t latest = 0;
-    arena_init(&arena, r->opts->alloc, SIZE_MAX / 2);
-    struct offline__restore_dir *dirs = NULL;
-    int rc = mark_and_find(r, t, count, &arena, &dirs, em);
-    if (rc == 0) rc = open_source(r, &copy, &hash, &db, &latest, em);
-    if (rc == 0) rc = complete(r, db, latest, &count, em);
-    if (rc == 0 && dirs == NULL) rc = mark_all(r, t, count, &arena, &dirs, em);
-    if (rc == 0) rc = offline_usable_new(db, &check, em);
-    if (rc == 0) rc = restore_from(r, db, latest, t, dirs, count, check, &arena, em);
-    rc = hash_end(&hash, rc, em);
-    if (rc == 0) rc = check_result(r, check, dirs, em);
-    offline_usable_free(check);
-    if (db != NULL) rc = offline_db_outcome(db, rc, em);
-    if (rc == 0) rc = place_all(r, dirs, count, em);
-    if (rc == 0) warn_of_result(r, db);
-    offline_db_close(db);
-    offline_spool_close(&copy);
-    for (size_t i = count; i-- > 0 && dirs != NULL;)
-        offline__restore_dir_end(&dirs[i], rc < 0);
     if (rc < 0 && em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
-    arena_deinit(&arena);
+    if (r == NULL) return rc;
+    rc = hash_end(&r->hash, rc, em);
+    if (rc < 0 && r->db != NULL) rc = offline_db_outcome(r->db, rc, em);
+    storage_state_deinit(&r->state);
+    offline_db_close(r->db);
+    offline_spool_close(&r->unpacked);
+    for (size_t i = r->count; i-- > 0;)
+        offline__restore_dir_end(&r->dirs[i], rc < 0);
+    arena_deinit(&r->arena);
+    alloc_free(r->opts->alloc, r, sizeof *r);
     return rc;
 }

@@ -7,7 +7,11 @@
  * restore has made, it takes away again.
  *
  * What is written follows upstream byte for byte (bbolt-format.md 13), but the store, which is LMDB
- * unless `to_bbolt` is set. */
+ * unless `to_bbolt` is set.
+ *
+ * The caller makes every choice between the steps: new, mark, read, write, end. If the targets
+ * depend on the content, mark follows read. After an error, only end may follow.
+ * Thread: one at a time. */
 #ifndef OFFLINE_RESTORE_H
 #define OFFLINE_RESTORE_H
 
@@ -25,7 +29,7 @@ struct offline_restore_replay {
     bool or_less;       /* with `to_index`: the committed entries may end before it */
     bool wants_end;     /* `to_index` is only the last that is known, so a later gap is an error */
     bool refuses_doubt; /* entries that suggest another history are an error, not a warning */
-    /* Filled by offline_restore(): */
+    /* Filled by offline_restore_read(): */
     bool doubted; /* it has failed with E_INVAL for that reason */
     /* It has failed with E_INVAL, and the WAL has a gap or is truncated. A replay up to `index`
      * would succeed; if that is 0, none would. */
@@ -34,11 +38,25 @@ struct offline_restore_replay {
     uint64_t from_index, index;
 };
 
+struct offline_restore_mode {
+    bool to_bbolt; /* write upstream's store */
+    bool dry_run;  /* check everything, and write nothing */
+};
+
 /* Where one member goes. */
 struct offline_restore_target {
-    const struct member *member; /* of the cluster */
-    const char *data_dir;        /* absent or empty */
-    const char *wal_dir;         /* absent, or an empty volume; NULL or "": member/wal */
+    const char *data_dir; /* absent or empty */
+    const char *wal_dir;  /* absent, or an empty volume; NULL or "": member/wal */
+};
+
+struct offline_restore_source {
+    const char *snapshot;  /* plain or zstd-compressed */
+    bool is_member;        /* `snapshot` is a data directory instead */
+    const char *name;      /* of the snapshot in messages; NULL: its path */
+    const char *spool_dir; /* for its decompressed copy; NULL: `temp_dir` of the options */
+    bool skip_hash_check;
+    bool wants_members;                    /* otherwise `members` of the content is NULL */
+    struct offline_restore_replay *replay; /* may be NULL */
 };
 
 /* What the snapshot has, after any replay. */
@@ -48,47 +66,44 @@ struct offline_restore_content {
     const struct membership *members;
 };
 
-struct offline_restore {
-    const struct offline_opts *opts;
-    const char *snapshot;  /* plain or zstd-compressed */
-    bool is_member;        /* `snapshot` is a data directory instead */
-    const char *name;      /* of the snapshot in messages; NULL: its path */
-    const char *spool_dir; /* for its decompressed copy; NULL: `opts->temp_dir` */
+/* The new cluster. */
+struct offline_restore_plan {
     const struct config_cluster *cluster;
-    uint64_t bump_revision; /* only with mark_compacted, and the other way round */
-    bool mark_compacted;
-    bool skip_hash_check;
-    bool to_bbolt;                         /* write upstream's store */
-    bool dry_run;                          /* look at everything, make nothing */
-    struct offline_restore_replay *replay; /* may be NULL */
-    /* Called once the targets are marked, for slow work that finds the snapshot. It may change
-     * `snapshot`, `is_member`, `name`, `spool_dir` and `*replay`; its error ends the restore.
-     * May be NULL. */
-    int (*find_source)(void *arg, struct errmsg *em);
-    /* Called before anything is copied. It may set `cluster`, `bump_revision`, `mark_compacted`
-     * and the targets' members. If there are no targets yet, it fills the caller's array and sets
-     * `*count`. Its error ends the restore. May be NULL. */
-    int (*complete)(void *arg, const struct offline_restore_content *content, size_t *count,
-                    struct errmsg *em);
-    bool wants_members; /* otherwise `content->members` is NULL */
-    void *arg;
+    const struct member *members; /* a part of the cluster's, with one for each target */
+    uint64_t bump_revision;       /* unless 0, all earlier revisions are marked as compacted */
 };
 
-/* That the targets can take what comes. Errors: E_EXIST with upstream's words; of the disk. */
-int offline_restore_check_targets(const struct offline_opts *o,
-                                  const struct offline_restore_target *t, size_t count,
-                                  struct errmsg *em);
+struct offline_restore;
 
-/* Restores all targets or none: when one fails, those before it are taken away again.
+/* Borrows `o` until offline_restore_end(), and gives `*out`. Errors: E_NOMEM. */
+int offline_restore_new(const struct offline_opts *o, struct offline_restore_mode mode,
+                        struct offline_restore **out);
+
+/* Checks and marks the targets, once. Borrows them for the call.
+ * Errors: E_EXIST a target is not empty; E_LOCKED another restore has it; those of the disk. */
+int offline_restore_mark(struct offline_restore *r, const struct offline_restore_target *t,
+                         size_t count, struct errmsg *em);
+
+/* Opens the source, and applies any replay to a temporary copy.
  *
- * Errors: those of offline_restore_check_targets(), offline_db_open(), offline_db_scan();
- *         E_SNAP_HASH the SHA-256 is missing or another; E_UNSUPPORTED the snapshot has tables that
- *         our store has no place for; E_CORRUPT a start would refuse the result; E_CONFIG
- *         `wants_members`, but a voter may be missing from them; of the disk.
- *         With `replay`: E_INVAL the WAL does not continue
- *         the snapshot up to the target, and `em` names the revisions that are possible. No target
- *         has been touched then. */
-int offline_restore(const struct offline_restore *r, const struct offline_restore_target *t,
-                    size_t count, struct errmsg *em);
+ * Owner:  borrows what `source` points to, and lends `out->members`, until offline_restore_end().
+ * Errors: those of offline_db_open() and offline_db_scan(); E_SNAP_HASH the SHA-256 is missing;
+ *         E_CONFIG `wants_members`, but a voter may be missing from them; E_INVAL the WAL of
+ *         `replay` does not continue the snapshot up to the target, and `em` names the revisions
+ *         that are possible. */
+int offline_restore_read(struct offline_restore *r, const struct offline_restore_source *source,
+                         struct offline_restore_content *out, struct errmsg *em);
+
+/* Writes all targets, and gives them their names. Borrows `plan` for the call.
+ *
+ * Errors: E_SNAP_HASH the SHA-256 is wrong; E_UNSUPPORTED the snapshot has tables that our store
+ *         has no place for; E_CORRUPT a start would refuse the result; E_INVAL the bump is too
+ *         large; those of the disk. */
+int offline_restore_write(struct offline_restore *r, const struct offline_restore_plan *plan,
+                          struct errmsg *em);
+
+/* Frees `r`, which may be NULL. If `rc`, the result so far, is an error, first removes what the
+ * restore has made. Returns `rc`, or the fault of the source that explains it. */
+int offline_restore_end(struct offline_restore *r, int rc, struct errmsg *em);
 
 #endif

@@ -20,11 +20,6 @@ struct offline__restore_rows {
  * Errors: E_CORRUPT, of the store. */
 int offline__seek_latest(const struct backend *b, int64_t *latest);
 
-/* `latest`: the largest revision of the snapshot. Errors: E_NOMEM, E_CORRUPT, of the store. */
-int offline__restore_rows(const struct offline_restore *r, struct offline_db *db, int64_t latest,
-                          struct arena *arena, struct offline__restore_rows *out,
-                          struct errmsg *em);
-
 /* Replaces `*db`, the verified snapshot, by a temporary store with `replay` applied, and `*latest`
  * by its revision (replay/point_in_time.c). On an error both are unchanged. */
 int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,

@@ -108,22 +108,33 @@ static void expect_nothing(void)
     assert_int_equal(d->list(d->arg, world.folder, nothing_there, NULL), 0);
 }
 
+static int read_and_write(struct offline_restore *r, const struct offline_restore_source *source,
+                          uint64_t bump, struct errmsg *em)
+{
+    const struct offline_restore_plan plan = {&world.cluster, world.cluster.members, bump};
+    struct offline_restore_content content;
+    const int rc = offline_restore_read(r, source, &content, em);
+    return rc < 0 ? rc : offline_restore_write(r, &plan, em);
+}
+
+static int restore_all(const struct offline_opts *o, bool skip_hash_check, bool dry_run)
+{
+    const struct offline_restore_source source = {.snapshot = world.store,
+                                                  .skip_hash_check = skip_hash_check};
+    char wal[sizeof world.dir[1] + 8];
+    (void)snprintf(wal, sizeof wal, "%s/l/wal", world.folder);
+    const struct offline_restore_target targets[2] = {{world.dir[0], NULL}, {world.dir[1], wal}};
+    struct offline_restore *r = NULL;
+    int rc = offline_restore_new(o, (struct offline_restore_mode){.dry_run = dry_run}, &r);
+    if (rc == 0) rc = offline_restore_mark(r, targets, world.cluster.count, &world.em);
+    if (rc == 0) rc = read_and_write(r, &source, 10, &world.em);
+    return offline_restore_end(r, rc, &world.em);
+}
+
 static int restore_both_on(const struct disk *disk, const struct alloc *alloc, bool dry_run)
 {
     const struct offline_opts o = {.disk = disk, .alloc = alloc, .temp_dir = world.folder};
-    const struct offline_restore r = {.opts = &o,
-                                      .snapshot = world.store,
-                                      .cluster = &world.cluster,
-                                      .bump_revision = 10,
-                                      .mark_compacted = true,
-                                      .skip_hash_check = true,
-                                      .dry_run = dry_run};
-    char wal[sizeof world.dir[1] + 8];
-    (void)snprintf(wal, sizeof wal, "%s/l/wal", world.folder);
-    const struct offline_restore_target targets[2] = {
-        {.member = &world.cluster.members[0], .data_dir = world.dir[0]},
-        {.member = &world.cluster.members[1], .data_dir = world.dir[1], .wal_dir = wal}};
-    return offline_restore(&r, targets, 2, &world.em);
+    return restore_all(&o, true, dry_run);
 }
 
 static int restore_both(const struct alloc *alloc, bool dry_run)
@@ -180,12 +191,8 @@ static int hash_beside(const struct alloc *alloc, const uint8_t trailer[SHA256_B
     assert_int_equal(d->open(d->arg, world.store, DISK_WRITE, 0, &f), 0);
     assert_int_equal(d->write(d->arg, f, st.size_bytes, bytes_of(trailer, SHA256_BYTES)), 0);
     const struct offline_opts o = {.disk = d, .alloc = alloc, .temp_dir = world.folder};
-    const struct offline_restore r = {
-        .opts = &o, .snapshot = world.store, .cluster = &world.cluster, .dry_run = true};
-    const struct offline_restore_target t = {.member = &world.cluster.members[0],
-                                             .data_dir = world.dir[0]};
     world.em.text[0] = '\0';
-    int rc = offline_restore(&r, &t, 1, &world.em);
+    int rc = restore_all(&o, false, true);
     assert_int_equal(d->truncate(d->arg, f, st.size_bytes), 0);
     d->close(d->arg, f);
     return rc;
@@ -265,28 +272,19 @@ static void running_out_of_memory_leaves_nothing(void **state)
     assert_true(test_heap_every_failure(restore_in, NULL) > 30);
 }
 
-static int restore_meanwhile(void *arg, struct errmsg *em)
-{
-    *(int *)arg = restore_both(&os_heap, false);
-    return 0;
-}
-
 static void a_second_restore_into_a_directory_is_refused(void **state)
 {
-    int second = 0;
     struct errmsg em = {""};
     assert_int_equal(parse("a=http://1.2.3.4:1,b=http://1.2.3.4:2"), 0);
     const struct offline_opts o = {.disk = os_disk(), .alloc = &os_heap};
-    const struct offline_restore r = {.opts = &o,
-                                      .snapshot = world.store,
-                                      .cluster = &world.cluster,
-                                      .skip_hash_check = true,
-                                      .find_source = restore_meanwhile,
-                                      .arg = &second};
-    const struct offline_restore_target t = {.member = &world.cluster.members[0],
-                                             .data_dir = world.dir[0]};
-    if (offline_restore(&r, &t, 1, &em) < 0) fail_msg("%s", em.text);
-    assert_int_equal(second, E_LOCKED);
+    const struct offline_restore_source source = {.snapshot = world.store, .skip_hash_check = true};
+    const struct offline_restore_target t = {.data_dir = world.dir[0]};
+    struct offline_restore *r = NULL;
+    assert_int_equal(offline_restore_new(&o, (struct offline_restore_mode){0}, &r), 0);
+    assert_int_equal(offline_restore_mark(r, &t, 1, &em), 0);
+    assert_int_equal(restore_both(&os_heap, false), E_LOCKED);
+    if (offline_restore_end(r, read_and_write(r, &source, 0, &em), &em) < 0)
+        fail_msg("%s", em.text);
     remove_both();
 }
 
