@@ -123,6 +123,7 @@ void health_start_lineage(struct health *h, const struct health_lineage_start *s
     h->repair.forced = start->forced;
     health__founder_start(h, start);
     health__blank_start(h, start);
+    health__restore_start(h, start);
     health__judge(h, start->marks.divergence);
 }
 
@@ -193,6 +194,7 @@ bool health_next_marks(struct health *h, struct health_marks *out)
     struct health__lineage *l = &h->lineage;
     bool saved = l->wanted.divergence == l->saved.divergence &&
                  l->wanted.founded_ms == l->saved.founded_ms &&
+                 l->wanted.restored_ms == l->saved.restored_ms &&
                  is_same(l->wanted.lineage, l->saved.lineage);
     if (saved || l->save_open || h->seen.now_ns < l->save_ns) return false;
     l->save_open = true;
@@ -462,6 +464,7 @@ void health__lineage_tick(struct health *h)
     l->tentative_ticks = l->verdict.tentative ? l->tentative_ticks + 1 : 0;
     health__founder_tick(h);
     health__bootstrap_tick(h);
+    health__restore_tick(h);
     if (is_damaged(h)) health_entries_skipped(h);
     mark_foreign(h);
     health__judge(h, l->verdict.mark);

@@ -83,6 +83,7 @@ struct health__lineage {
     int64_t stranger_ns; /* when the stranger was heard */
     int64_t settled_ns;  /* before then, a report that a member has no lineage proves nothing */
     uint64_t tentative_ticks; /* for which the verdict has been tentative */
+    bool resumes;             /* it awaits the first leader on restored data that was not raised */
     struct health__blank blank;
     struct health__founder founder;
 };
@@ -151,6 +152,13 @@ bool health__founder_heeds_calls(const struct health *h);
 bool health__founder_is_claimed(const struct health *h, const struct health_contact *contact);
 /* Fills in the facts about a sole founder. */
 void health__founder_facts(const struct health *h, struct health_facts *f);
+
+/* --- health_restore.c ------------------------------------------------------------------------- */
+
+void health__restore_start(struct health *h, const struct health_lineage_start *start);
+void health__restore_tick(struct health *h);
+/* Notes the time that a peer of this lineage has reported. */
+void health__restore_hear(struct health *h, int64_t restored_ms);
 
 /* --- health_blank.c --------------------------------------------------------------------------- */
 

@@ -185,6 +185,7 @@ bool health_next_report(struct health *h, raft_index applied, struct health_repo
             .evidence = health__evidence_for(h, r),
             .led = health__led(h),
             .compacted = h->isolation.compacted,
+            .restored_ms = h->lineage.wanted.restored_ms,
             .term = h->seen.term,
             .yield = health__last_yield(h),
             .commit = h->seen.commit,
@@ -231,5 +232,6 @@ void health_hear_report(struct health *h, const struct health_report *report)
     r->heard = *report;
     r->heard_ns = h->seen.now_ns;
     health__yield_hear(h, report->yield);
+    health__restore_hear(h, report->restored_ms);
     if (report->from == h->seen.lead) atomic_store(&h->opts.status->leader_commit, report->commit);
 }

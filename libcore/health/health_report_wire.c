@@ -41,7 +41,8 @@ struct bytes health_report_encode(const struct health_report *r,
                                 .changes = e->digest.changes,
                                 .held_revision = e->holding.revision,
                                 .held_keys = e->holding.keys,
-                                .written = e->holding.written};
+                                .written = e->holding.written,
+                                .restored_ms = r->restored_ms};
     return pb_pack_into(&m.base, out, HEALTH_REPORT_BYTES_MAX);
 }
 
@@ -83,6 +84,7 @@ int health_report_decode(struct bytes wire, struct health_report *out)
                                   .led = m.led <= HEALTH_ISOLATED ? (enum health_led)m.led
                                                                   : HEALTH_LED_UNKNOWN,
                                   .compacted = m.compacted,
+                                  .restored_ms = m.restored_ms,
                                   .term = m.term,
                                   .yield = {.term = m.yield_term,
                                             .count = (uint16_t)m.yield_count,

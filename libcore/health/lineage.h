@@ -37,13 +37,19 @@ enum health_divergence {
     HEALTH_DIVERGED_EMPTIED    /* its ID has run with another directory; while it uses this one */
 };
 
-/* What a peer with this member's cluster ID has shown in a raft request, a refusal or a report. */
+enum { HEALTH_URLS_BYTES = 96 };
+
+/* What a peer has shown in a raft request, a refusal or a report. */
 struct health_contact {
     raft_id id;
     struct health_lineage lineage;
     struct health_holding holding;
     bool removed; /* this member lists the peer as removed */
     bool claims;  /* the peer is not listed here, but has sent this member a leader's heartbeat */
+    /* Not 0: the peer has this other cluster ID, and has sent a raft request to this member's
+     * advertised URL. Only its `id` and `urls` are known then. */
+    uint64_t other_cluster;
+    char urls[HEALTH_URLS_BYTES]; /* as the peer names them, truncated; may be empty */
 };
 
 /* Returns true if members with these lineages must not exchange raft messages. */
@@ -67,6 +73,10 @@ struct errmsg health_holding_text(struct health_holding holding);
 struct health_lineage health_lineage(const struct health_status *status);
 enum health_divergence health_divergence(const struct health_status *status);
 struct health_holding health_holding(const struct health_holding_status *status);
+
+/* Returns true in the first hour after the cluster began on restored data whose revision was not
+ * raised, so that clients may have seen higher revisions. `wall_ms` is the present time. */
+bool health_revision_fell_lately(const struct health_status *status, int64_t wall_ms);
 
 /* Publishes how much a store holds. One writer for each `status`. */
 void health_holding_put(struct health_holding_status *status, struct health_holding holding);
@@ -97,7 +107,8 @@ bool health_lists_members(const struct health_status *status);
 struct health_marks {
     struct health_lineage lineage; /* after a restore, the origin alone at first */
     enum health_divergence divergence;
-    int64_t founded_ms; /* the wall time of an empty founding; 0 once the member has had a peer */
+    int64_t founded_ms;  /* the wall time of an empty founding; 0 once the member has had a peer */
+    int64_t restored_ms; /* when the cluster began on restored data that was not raised, or 0 */
 };
 
 /* How far a member had come before its start. */
@@ -111,6 +122,7 @@ struct health_lineage_start {
     struct health_marks marks; /* as read from disk; they have a lineage only for HEALTH_PAST_RAN */
     uint64_t origin;           /* from health_lineage_origin() for HEALTH_PAST_BEGINNING, else 0 */
     bool restored;             /* that origin is of a store that was written */
+    bool raised;               /* that store ends with the row of a raised revision */
     bool had_others;           /* the store lists another member, even a removed one */
     bool forced;               /* --force-new-cluster */
     bool listens;              /* a sole founder first waits for a leader that may know it */

@@ -44,7 +44,8 @@ struct health_report {
     raft_term term;
     struct health_yield yield;
     enum health_led led;
-    int64_t compacted; /* the compacted revision of its store */
+    int64_t compacted;   /* the compacted revision of its store */
+    int64_t restored_ms; /* as in struct health_marks */
 };
 
 enum health_report_outcome {

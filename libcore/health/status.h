@@ -27,6 +27,7 @@ struct health_lineage_status {
     _Atomic uint64_t foreign_peers; /* the number of peers that have another lineage */
     _Atomic uint64_t comparisons;   /* the number of rounds in which another member has answered */
     _Atomic uint64_t agreed_index;  /* the last index at which another member had the same data */
+    _Atomic int64_t restored_ms;    /* see health_revision_fell_lately() */
     _Atomic bool differs;           /* this member's data is known to differ from another's */
 };
 

@@ -33,6 +33,7 @@ bool proxy__stream_writable(struct stream *s)
 static void watcher_free(struct watcher *w)
 {
     proxy__forward_cancel(&w->probe);
+    proxy__forward_cancel(&w->ahead);
     if (w->group != NULL) proxy__group_leave(w);
     proxy__release(w->stream->hub->p, w, sizeof *w);
 }
@@ -91,6 +92,7 @@ void proxy__watcher_break(struct watcher *w)
 {
     struct watches *hub = w->stream->hub;
     uint64_t now = proxy__now();
+    proxy__forward_cancel(&w->ahead);
     proxy__watcher_detach(w);
     if (list_empty(&hub->broken)) {
         if (now > hub->resume_ns + PROXY_RETRY_MS_MAX * PROXY_MS_NS) backoff_reset(&hub->pauses);

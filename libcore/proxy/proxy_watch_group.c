@@ -400,7 +400,7 @@ static void place_waiting(struct group *g)
         if (g->live != NULL && g->live->state != FEED_CREATED) return;
         if (g->live != NULL) proxy__watcher_announce(w, g->live->next);
         struct feed *f = g->live != NULL ? feed_for(g, w) : NULL;
-        if (f != NULL) {
+        if (f != NULL && proxy__watcher_check_start(w) == 0) {
             attach(w, f);
         } else {
             proxy__watcher_detach(w);

@@ -75,6 +75,8 @@ struct watcher {
     struct group *group;
     struct feed *feed;
     struct forward *probe;
+    struct forward *ahead; /* shows the cluster a start in the future */
+    int64_t asked_start;   /* sent on that call; 0: not yet */
     int64_t id;
     int64_t next;    /* all events before this revision are sent or unwanted */
     int64_t reached; /* the cluster has had this revision, whereas `next` may be in the future */
@@ -143,6 +145,12 @@ void proxy__watcher_break(struct watcher *w);
 bool proxy__stream_writable(struct stream *s);
 /* Ends the stream with Unavailable at the end of the round; clients then open a new one. */
 void proxy__stream_fail(struct stream *s, struct bytes text);
+
+/* --- proxy_watch_ahead.c ---------------------------------------------------------------------- */
+
+/* Lets the cluster cancel an announced watcher that starts in the future.
+ * Errors: E_NOMEM, E_BUSY. */
+int proxy__watcher_check_start(struct watcher *w);
 
 /* --- proxy_watch_send.c ----------------------------------------------------------------------- */
 

@@ -51,6 +51,7 @@ static void watcher_free(struct watch_call *s, struct rpc_watcher *w)
     struct rpc_watch *rw = s->c->t->watch;
     if (w->progress) s->progress_count--;
     watch_interest_remove(&rw->interest, w->w.key, w->w.end);
+    list_remove(&w->suspect);
     watch_remove(&w->w);
     alloc_free(s->c->t->alloc, w, w->bytes);
     if (watch_shard_watchers(rw->shard) == 0) atomic_store(&rw->active, false);
@@ -159,6 +160,7 @@ static struct rpc_watcher *watcher_new(const struct rpc_thread *t,
     memcpy(at, key.data, key.len);
     if (end.len > 0) memcpy(at + key.len, end.data, end.len);
     w->bytes = bytes;
+    list_init(&w->suspect);
     w->w.key = bytes_of(at, key.len);
     w->w.end = bytes_of(at + key.len, end.len);
     w->w.start = q->start_revision;
@@ -224,6 +226,7 @@ static int add(struct watch_call *s, struct rpc_watcher *w)
     w->serial = s->progressed.serial;
     (void)map_u64_put(&s->ids, (uint64_t)w->id, w);
     if (w->progress) s->progress_count++;
+    rpc__watch_check_start(rw, w);
     rpc__watch_arm(s);
     rpc__watch_kick(rw);
     return rpc__watch_say(s,

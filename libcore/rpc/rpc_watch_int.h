@@ -20,6 +20,14 @@ struct watch_news {
     struct watch_batch *batch;
 };
 
+/* The watchers that seem to start too far ahead. */
+struct rpc_suspects {
+    struct rpc_wait read;
+    bool reading;
+    struct list present, next; /* of struct rpc_watcher: for that read, and for the next one */
+    struct loop_timer *retry;
+};
+
 struct rpc_watch {
     struct rpc_thread *t;
     struct watch_shard *shard;
@@ -54,6 +62,7 @@ struct rpc_watch {
     struct {
         _Atomic uint64_t streams, watchers, behind, events;
     } counts; /* written by this thread only */
+    struct rpc_suspects suspects;
     struct grpc_part *parts;
     size_t part_cap;
 };
@@ -104,11 +113,13 @@ struct watch_call {
 struct rpc_watcher {
     struct watch_watcher w; /* first */
     int64_t id;
-    uint64_t serial;  /* of the stream's `progressed` when it was created */
-    int64_t resume;   /* the revision at which Go's client would create it again */
-    int64_t early;    /* the revision before its start, if it may have an event for it; or 0 */
-    size_t bytes;     /* of this block; key and end stand behind it */
-    bool early_event; /* it has one */
+    uint64_t serial;     /* of the stream's `progressed` when it was created */
+    int64_t resume;      /* the revision at which Go's client would create it again */
+    int64_t early;       /* the revision before its start, if it may have an event for it; or 0 */
+    size_t bytes;        /* of this block; key and end stand behind it */
+    bool early_event;    /* it has one */
+    struct list suspect; /* in struct rpc_suspects, or alone */
+    bool after_fall;     /* health_revision_fell_lately() at its creation */
     bool progress;
     bool silent; /* nothing was sent since the last tick */
 };
@@ -135,6 +146,13 @@ void rpc__watch_check_access(struct rpc_watch *rw);
 void rpc__watch_end_access(struct watch_call *s);
 /* Returns whether users or roles have changed since the last call. Apply actor. */
 bool rpc__watch_access_changed(struct rpc_watch *rw);
+
+/* --- rpc_watch_ahead.c ------------------------------------------------------------------------ */
+
+/* Prepares `rw->suspects`; the caller closes its timer. Errors: E_NOMEM. */
+int rpc__watch_suspects_open(struct rpc_watch *rw);
+/* Has a new watcher canceled if it starts too far ahead. rpc_thread_submit() must follow. */
+void rpc__watch_check_start(struct rpc_watch *rw, struct rpc_watcher *w);
 
 /* --- rpc_watch_send.c --------------------------------------------------------------------------- */
 

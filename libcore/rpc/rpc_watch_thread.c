@@ -333,6 +333,7 @@ static int open_all(struct rpc_watch *rw)
     if (rc == 0) rc = loop_timer_open(t->loop, on_timer, rw, &rw->timer);
     if (rc == 0) rc = loop_timer_open(t->loop, on_retry, rw, &rw->retry);
     if (rc == 0) rc = loop_timer_open(t->loop, on_admit, rw, &rw->admit);
+    if (rc == 0) rc = rpc__watch_suspects_open(rw);
     if (rc == 0 && t->member->hub != NULL) rc = rpc__hub_join(t->member->hub, rw);
     return rc;
 }
@@ -368,6 +369,7 @@ void rpc__watch_deinit(struct rpc_thread *t)
     if (rw->timer != NULL) loop_timer_close(rw->timer);
     if (rw->retry != NULL) loop_timer_close(rw->retry);
     if (rw->admit != NULL) loop_timer_close(rw->admit);
+    if (rw->suspects.retry != NULL) loop_timer_close(rw->suspects.retry);
     heap_deinit(&rw->timers);
     alloc_free(t->alloc, rw->parts, rw->part_cap * sizeof *rw->parts);
     alloc_free(t->alloc, rw, sizeof *rw);

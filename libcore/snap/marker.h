@@ -14,6 +14,7 @@
 
 enum snap_marker {
     SNAP_MARKER_FOUNDED,            /* snap/marks.h */
+    SNAP_MARKER_RESTORED,           /* snap/marks.h */
     SNAP_MARKER_DIVERGED,           /* snap/marks.h */
     SNAP_MARKER_EMPTIED,            /* storage/marks.h */
     SNAP_MARKER_LINEAGE,            /* snap/marks.h */

@@ -21,6 +21,7 @@ static const struct {
 } MARKERS[SNAP_MARKERS] = {
     /* A member is added, or the start is forced. */
     [SNAP_MARKER_FOUNDED] = {"founded", DURABLE, SNAP_AT_NEW_WAL},
+    [SNAP_MARKER_RESTORED] = {"restored", DURABLE, SNAP_AT_NEW_WAL},
     /* The start is forced. */
     [SNAP_MARKER_DIVERGED] = {"diverged", DURABLE, SNAP_AT_NEW_WAL},
     /* Likewise, or the WAL has an entry of a leader. */

@@ -3,7 +3,8 @@
  *      history     ORIGIN BRANCH CRC, in 16, 16 and 8 hexadecimal digits; the CRC-32C is of the
  *                  text before it
  *      diverged    "data", "history" or "refounded"
- *      founded     milliseconds since 1970, in decimal */
+ *      founded     milliseconds since 1970, in decimal
+ *      restored    likewise */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -81,19 +82,19 @@ int snap_divergence_write(const struct disk *d, const char *member_dir,
     return write_line(d, member_dir, SNAP_MARKER_DIVERGED, DIVERGENCE_LINES[divergence], em);
 }
 
-int64_t snap_founded_read(const struct disk *d, const char *member_dir)
+int64_t snap_time_read(const struct disk *d, const char *member_dir, enum snap_marker m)
 {
     char line[LINE_BYTES_MAX] = "";
     uint64_t wall_ms = 0;
-    if (read_line(d, member_dir, SNAP_MARKER_FOUNDED, line) < 0) return 0;
+    if (read_line(d, member_dir, m, line) < 0) return 0;
     int rc = text_parse_uint(bytes_of(line, strcspn(line, "\n")), 10, &wall_ms, NULL);
     return rc == 0 && wall_ms <= INT64_MAX ? (int64_t)wall_ms : 0;
 }
 
-int snap_founded_write(const struct disk *d, const char *member_dir, int64_t wall_ms,
-                       struct errmsg *em)
+int snap_time_write(const struct disk *d, const char *member_dir, enum snap_marker m,
+                    int64_t wall_ms, struct errmsg *em)
 {
     char line[LINE_BYTES_MAX] = "";
     if (wall_ms != 0) (void)snprintf(line, sizeof line, "%" PRId64 "\n", wall_ms);
-    return write_line(d, member_dir, SNAP_MARKER_FOUNDED, line, em);
+    return write_line(d, member_dir, m, line, em);
 }

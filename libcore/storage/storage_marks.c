@@ -26,6 +26,15 @@ static int hash_keys(const struct backend *b, struct backend_read *r, enum table
     return rc == E_NOTFOUND ? has_rows : rc;
 }
 
+/* A restore, ours or upstream's, raises the revision with an empty row. */
+static bool ends_with_raise(const struct backend *b, struct backend_read *r, int64_t revision)
+{
+    uint8_t key[17] = {[8] = '_'};
+    struct bytes row;
+    endian_store_be64(key, (uint64_t)revision);
+    return b->get(r, TABLE_KEY, bytes_of(key, sizeof key), &row) == 0 && row.len == 0;
+}
+
 /* Only what is equal in the backups of all members at one index counts, upstream's included: the
  * leases' IDs, the alarms, and the revision that every change of users and roles raises. */
 static int find_origin(const struct storage_loaded *store, struct health_lineage_start *out,
@@ -43,6 +52,7 @@ static int find_origin(const struct storage_loaded *store, struct health_lineage
     const bool has_leases = rc > 0;
     if (rc >= 0) rc = hash_keys(b, r, TABLE_ALARM, &crc);
     if (rc < 0) (void)backend_read_failed(b, r, rc, em);
+    if (rc >= 0) out->raised = ends_with_raise(b, r, mvcc_revision(store->mvcc));
     b->read_end(r);
     const struct mvcc_digest keys = mvcc_digest(store->mvcc);
     if (rc < 0) return rc;
@@ -56,7 +66,8 @@ static struct health_marks read_marks(const struct storage *s)
     const struct snap_lineage h = snap_lineage_read(s->opts->disk, s->dir->member);
     return (struct health_marks){
         .lineage = {h.origin, h.branch},
-        .founded_ms = snap_founded_read(s->opts->disk, s->dir->member),
+        .founded_ms = snap_time_read(s->opts->disk, s->dir->member, SNAP_MARKER_FOUNDED),
+        .restored_ms = snap_time_read(s->opts->disk, s->dir->member, SNAP_MARKER_RESTORED),
         .divergence = (enum health_divergence)snap_divergence_read(s->opts->disk, s->dir->member)};
 }
 
@@ -118,7 +129,9 @@ int storage_save_marks(const struct storage *s, struct health_marks marks, struc
                                               : (enum snap_divergence)marks.divergence;
     int rc = emptied ? snap_marker_write(d, s->dir->member, SNAP_MARKER_EMPTIED, BYTES_EMPTY, em)
                      : snap_marker_remove(d, s->dir->member, SNAP_MARKER_EMPTIED, em);
-    if (rc == 0) rc = snap_founded_write(d, s->dir->member, marks.founded_ms, em);
+    if (rc == 0) rc = snap_time_write(d, s->dir->member, SNAP_MARKER_FOUNDED, marks.founded_ms, em);
+    if (rc == 0)
+        rc = snap_time_write(d, s->dir->member, SNAP_MARKER_RESTORED, marks.restored_ms, em);
     if (rc == 0) rc = snap_divergence_write(d, s->dir->member, mark, em);
     return rc < 0 ? rc : snap_lineage_write(d, s->dir->member, h, em);
 }

@@ -234,6 +234,9 @@ void watch_stream_progress(struct watch_stream *st);
  * the range is empty; E_NOMEM. */
 int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current);
 void watch_remove(struct watch_watcher *w);
+/* Ends a watcher that starts in the future as if a compaction had overtaken it. The sink gets the
+ * oldest revision at which a watch can start. */
+void watch_cancel_as_compacted(struct watch_watcher *w);
 /* It has everything up to p, and starts by p + 1: a progress notice may be sent to it. */
 bool watch_is_current(const struct watch_watcher *w);
 

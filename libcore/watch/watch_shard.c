@@ -318,7 +318,8 @@ int watch_add(struct watch_watcher *w, struct watch_stream *st, int64_t *current
     return 0;
 }
 
-void watch_remove(struct watch_watcher *w)
+/* Takes the watcher out of its group or list, and out of those that start in the future. */
+static void unlink_watcher(struct watch_watcher *w)
 {
     struct watch_stream *st = w->stream;
     struct watch_shard *s = st->shard;
@@ -337,7 +338,22 @@ void watch_remove(struct watch_watcher *w)
         heap_remove(&s->future, &w->timer);
         st->future_count--;
     }
-    if (w->place != WATCH_ENDED) watch__uncount(st);
+}
+
+void watch_cancel_as_compacted(struct watch_watcher *w)
+{
+    if (w->place == WATCH_OVERTAKEN || w->place == WATCH_ENDED) return;
+    unlink_watcher(w);
+    w->next = 1;
+    watch__set_place(w, WATCH_OVERTAKEN);
+    list_push_back(&w->stream->shard->pending, &w->link);
+}
+
+void watch_remove(struct watch_watcher *w)
+{
+    struct watch_shard *s = w->stream->shard;
+    unlink_watcher(w);
+    if (w->place != WATCH_ENDED) watch__uncount(w->stream);
     watch__set_place(w, WATCH_NEW);
     if (--s->watcher_count == 0) mvcc_hold_close(&s->hold);
 }

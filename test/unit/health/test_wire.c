@@ -31,7 +31,7 @@ static void check_report(unsigned bit)
     const uint64_t values[] = {1,  2,  3,  FLAG(4),  FLAG(5), FLAG(6), 7,  8,  9,
                                10, 11, 12, FLAG(13), 14,      15,      16, 17, HEALTH_ISOLATED,
                                19, 20, 21, 22,       23,      24,      25, 26, 27,
-                               28, 29, 30, FLAG(31)};
+                               28, 29, 30, FLAG(31), 32};
     struct health_report r = {.from = 1,
                               .to = 2,
                               .reasons = 3,
@@ -49,6 +49,7 @@ static void check_report(unsigned bit)
                               .yield = {15, 16, 17},
                               .led = HEALTH_ISOLATED,
                               .compacted = 19,
+                              .restored_ms = 32,
                               .evidence = {.lineage = {.origin = 20, .branch = 21},
                                            .round = 22,
                                            .asks = 23,

@@ -162,10 +162,23 @@ def a_watcher_of_a_future_revision_survives_a_restart(folder):
     with paused(proxy):
         m.kill()
         direct = client(m.start())
-    until(lambda: watches_at(m) == 1, "the watch resumes")
+    until(lambda: watches_at(m) == 2, "the shared watch resumes, and that of the start")
     for value in "12":
         direct.put("k", value)
     expect(watch.values(1), ["2"])
+    until(lambda: watches_at(m) == 1, "only the shared watch is left")
+
+
+def a_watcher_of_an_abandoned_history_is_canceled(folder):
+    m, proxy, direct, _ = setup(folder)
+    with rolled_back(m, proxy):
+        seen = revision(direct.put("k", "lost"))
+    watch = Watch(proxy).create("k").create("k", start=(1 << 63) - 3)
+    for watch_id, start in ((2, seen + 1), (3, 10**9)):
+        ended = watch.create("k", start=start).next()
+        expect((ended.id, ended.canceled, ended.compacted), (watch_id, True, 1))
+    client(m).put("k", "new")
+    expect(watch.values(1), ["new"])
 
 
 def a_member_that_lags_is_not_taken_for_a_restored_one(folder):
@@ -394,6 +407,7 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          a_restore_ends_the_streams_that_were_ahead_of_it,
          a_restore_ends_the_streams_that_it_has_passed,
          a_watcher_of_a_future_revision_survives_a_restart,
+         a_watcher_of_an_abandoned_history_is_canceled,
          a_quiet_watcher_that_falls_behind_needs_no_older_revision]
 LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_leader_end_without_one,
         a_slow_watcher_costs_bounded_memory, random_watchers_get_the_exact_history_across_kills,
@@ -401,4 +415,5 @@ LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_lea
         progress_that_overtakes_events_loses_none,
         a_member_that_lags_is_not_taken_for_a_restored_one,
         a_restore_ends_the_streams_that_were_not_read]
-NEED_OUR_MEMBERS = [a_restore_ends_the_streams_that_it_has_passed]  # upstream's have no lineage
+NEED_OUR_MEMBERS = [a_restore_ends_the_streams_that_it_has_passed,  # upstream's have no lineage
+                    a_watcher_of_an_abandoned_history_is_canceled]
