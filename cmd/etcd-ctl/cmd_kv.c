@@ -93,7 +93,8 @@ static void revoke_unused(struct ctl *ctl, int64_t lease)
 static int put_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_put_values *v = call->values;
-    struct bulk_opts o = {.plan.leases = v->ignore_lease ? PLAN_LEASES_STORED : PLAN_LEASES_COPIED};
+    struct bulk_opts o = {.plan.command = PLAN_PUT,
+                          .plan.leases = v->ignore_lease ? PLAN_LEASES_STORED : PLAN_LEASES_COPIED};
     bool other = v->prev_kv || v->ignore_value || compares(call);
     int status = bulk_opts_of(&v->bulk, &call->args, "put", other, &o, em);
     if (status == CLI_OK) status = cli_put_lease(v, &o.plan.lease, em);
@@ -152,7 +153,7 @@ static int ctl_put(void *arg, struct cli_call *call, struct errmsg *em)
 static int del_bulk(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct cli_del_values *v = call->values;
-    struct bulk_opts o = {.keys_only = true, .plan.dry_run = v->dry_run};
+    struct bulk_opts o = {.keys_only = true, .plan = {.command = PLAN_DEL, .dry_run = v->dry_run}};
     bool other = v->prefix || v->from_key || v->prev_kv || v->range || compares(call) ||
                  ctl_flag_given(call, "expect");
     int status = bulk_opts_of(&v->bulk, &call->args, "del", other, &o, em);

@@ -79,6 +79,12 @@ static uint64_t timeout_ns(const struct writer *w)
     return is_timed(w) ? (uint64_t)w->ctl->globals.command_timeout_ns : 0;
 }
 
+static struct client_request request_of(const struct writer *w, struct bytes ops)
+{
+    const struct plan_op_request r = plan_op_request(ops);
+    return (struct client_request){.path = r.path, .body = r.body, .timeout_ns = timeout_ns(w)};
+}
+
 /* --- failures --------------------------------------------------------------------------------- */
 
 static uint64_t present_number(const struct writer *w)
@@ -118,7 +124,7 @@ static void fail_request(const struct writer_batch *k, struct piece piece, int r
     struct writer *w = k->w;
     if (w->rc == 0) {
         (void)ctl_fail(w->ctl, rc, st, w->em);
-        if (w->blames_key) key_blame(w->em, op_first(piece.ops).key);
+        if (w->blames_key) key_blame(w->em, plan_op_first(piece.ops).key);
         if (!sure) w->doubt_until = number_of(k, piece.first + piece.count - 1);
     }
     (void)fail_at(w, number_of(k, piece.first), CLI_ERROR, rc, NULL);
@@ -143,7 +149,7 @@ void writer_conflict(struct writer *w, struct bytes key)
     CLI_SAY(&w->ctl->err, "\n");
 }
 
-static void on_unmet(void *arg, const struct op *op)
+static void on_unmet(void *arg, const struct plan_op *op)
 {
     struct writer *w = arg;
     if (!w->skips_unmet) writer_conflict(w, op->key);
@@ -154,7 +160,7 @@ static void on_unmet(void *arg, const struct op *op)
 
 static int send_piece(struct writer *w, struct piece piece, bool *applied, struct client_status *st)
 {
-    const struct client_request req = op_request(piece.ops, timeout_ns(w));
+    const struct client_request req = request_of(w, piece.ops);
     struct buf response;
     buf_init(&response, &os_heap, BODY_BYTES_MAX);
     int rc = client_unary(w->client, &req, &response, st);
@@ -164,7 +170,7 @@ static int send_piece(struct writer *w, struct piece piece, bool *applied, struc
         (void)poll(NULL, 0, MEMORY_PAUSE_MS);
         rc = client_unary(w->client, &req, &response, st);
     }
-    *applied = rc == 0 && op_count(piece.ops, buf_bytes(&response), &w->counts, on_unmet, w);
+    *applied = rc == 0 && plan_op_count(piece.ops, buf_bytes(&response), &w->counts, on_unmet, w);
     buf_deinit(&response);
     return rc;
 }
@@ -195,7 +201,7 @@ static void send_in_pieces(struct writer_batch *k)
         struct bytes after = rest;
         bool applied = false;
         piece.count = ctl_min(ctl_min(piece.count, w->keys_max), k->count - piece.first);
-        piece.ops = op_take(&after, piece.count);
+        piece.ops = plan_op_take(&after, piece.count);
         int rc = send_piece(w, piece, &applied, &st);
         if (applied) {
             w->done += piece.count;
@@ -230,7 +236,7 @@ static void send_in_pieces(struct writer_batch *k)
 /* Returns whether `op`, an operation of a batch, is the last one of its key so far. */
 static bool is_latest(const struct writer *w, struct bytes op, struct bytes *key)
 {
-    *key = op_first(op).key;
+    *key = plan_op_first(op).key;
     return map_bytes_get(&w->keys, *key) == op.data + op.len;
 }
 
@@ -239,7 +245,7 @@ static void drop_replaced(struct writer_batch *k)
 {
     struct bytes key;
     for (struct bytes rest = buf_bytes(&k->body); k->replaced > 0 && rest.len > 0;) {
-        const struct bytes op = op_take(&rest, 1);
+        const struct bytes op = plan_op_take(&rest, 1);
         int rc = is_latest(k->w, op, &key) ? buf_put_bytes(&k->distinct, op) : 0;
         ASSERT(rc == 0);
     }
@@ -249,7 +255,7 @@ static void batch_reset(struct writer_batch *k)
 {
     struct bytes key;
     for (struct bytes rest = buf_bytes(&k->body); k->w->keys.count > 0 && rest.len > 0;) {
-        if (is_latest(k->w, op_take(&rest, 1), &key)) (void)map_bytes_remove(&k->w->keys, key);
+        if (is_latest(k->w, plan_op_take(&rest, 1), &key)) (void)map_bytes_remove(&k->w->keys, key);
     }
     buf_reset(&k->body);
     buf_reset(&k->numbers);
@@ -278,7 +284,7 @@ static void on_done(void *arg, const struct client_result *r)
         return;
     }
     part->applied = k->partly = true;
-    (void)op_count(part->ops, r->answer, &k->w->counts, on_unmet, k->w);
+    (void)plan_op_count(part->ops, r->answer, &k->w->counts, on_unmet, k->w);
 }
 
 /* Starts the parts that have not been applied. What cannot be started fails as a call would. */
@@ -295,9 +301,9 @@ static void start(struct writer_batch *k)
     for (struct part *part = k->parts; rest.len > 0; part++) {
         ASSERT(part < k->parts + WINDOW);
         struct client_status st = {GRPC_OK, ""};
-        part->ops = op_take(&rest, k->follows ? k->part_keys : k->count);
+        part->ops = plan_op_take(&rest, k->follows ? k->part_keys : k->count);
         if (part->applied) continue;
-        const struct client_request req = op_request(part->ops, timeout_ns(w));
+        const struct client_request req = request_of(w, part->ops);
         part->k = k;
         int rc = client_start(w->client, &req, on_done, part, &st);
         if (rc != 0) {
@@ -434,7 +440,7 @@ static int make_space(struct writer *w, size_t bytes)
 }
 
 /* Appends `op`, and notes it as the latest of its key where that matters. */
-static int append(struct writer *w, const struct op *op)
+static int append(struct writer *w, const struct plan_op *op)
 {
     struct writer_batch *k = w->filling;
     const size_t before = k->body.len;
@@ -446,38 +452,38 @@ static int append(struct writer *w, const struct op *op)
     int rc = map_bytes_reserve(&w->keys, 1);
     if (rc == 0 && replaces) rc = buf_reserve(&k->distinct, BATCH_BYTES);
     if (rc == 0) rc = buf_put(&k->numbers, &number, sizeof number);
-    if (rc == 0) rc = op_put(op, parallel, &k->body);
+    if (rc == 0) rc = plan_op_put(op, parallel, &k->body);
     if (rc < 0) return rc;
     k->count++;
-    if (!parallel || (op->deletes && op->guard == OP_ALWAYS)) return 0;
+    if (!parallel || (op->deletes && op->guard == PLAN_OP_ALWAYS)) return 0;
     uint8_t *end = k->body.data + k->body.len;
     k->follows |= !replaces && earlier != 0;
     k->replaced += replaces;
-    return map_bytes_put(&w->keys,
-                         op_first(bytes_of(k->body.data + before, k->body.len - before)).key, end);
+    return map_bytes_put(
+        &w->keys, plan_op_first(bytes_of(k->body.data + before, k->body.len - before)).key, end);
 }
 
-int writer_add(struct writer *w, const struct op *op)
+int writer_add(struct writer *w, const struct plan_op *op)
 {
-    if (op->guard != OP_ALWAYS && map_bytes_get(&w->keys, op->key) != NULL) {
+    if (op->guard != PLAN_OP_ALWAYS && map_bytes_get(&w->keys, op->key) != NULL) {
         if (w->skips_unmet) return w->rc;
         (void)writer_flush(w);
         w->key_was_repeated = true;
     }
-    int rc = make_space(w, op_size_max(op));
+    int rc = make_space(w, plan_op_size_max(op));
     if (rc == 0) rc = append(w, op);
     return rc < 0 ? writer_fail(w, CLI_ERROR, rc) : 0;
 }
 
-int writer_require(struct writer *w, const struct op *op)
+int writer_require(struct writer *w, const struct plan_op *op)
 {
     ASSERT(w->mode == WRITER_ATOMIC);
     int rc = make_space(w, 0);
-    if (rc == 0) rc = op_put_guard(op, &w->filling->body);
+    if (rc == 0) rc = plan_op_put_guard(op, &w->filling->body);
     return rc < 0 ? writer_fail(w, CLI_ERROR, rc) : 0;
 }
 
-int writer_prefer(struct writer *w, const struct op *op)
+int writer_prefer(struct writer *w, const struct plan_op *op)
 {
     ASSERT(w->filling == NULL || w->filling->body.len == w->optional_bytes);
     if (w->optional_bytes >= BATCH_BYTES) return w->rc;

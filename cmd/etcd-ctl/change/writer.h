@@ -9,7 +9,7 @@
 #include "../ctl.h"
 #include "base/map.h"
 #include "cli/bar.h"
-#include "op.h"
+#include "plan/op.h"
 
 enum writer_mode {
     /* Several txns are in flight. A false guard concerns only its key, and a refused txn is applied
@@ -45,7 +45,7 @@ struct writer {
     uint64_t conflicts;
     bool name_was_taken;   /* a key that had to be absent was not */
     bool key_was_repeated; /* a guarded operation had the key of an unfinished one */
-    struct op_counts counts;
+    struct plan_op_counts counts;
     int rc, status;
     uint64_t failed_at;    /* the record that `em` is about */
     uint64_t first_unsure; /* all records before it are done */
@@ -64,14 +64,14 @@ void writer_deinit(struct writer *w);
 
 /* Copies `op` into a txn, and sends the previous txn if that is full. Of a repeated key the last
  * value counts; with guards, each depends on the outcome of the earlier ones. */
-int writer_add(struct writer *w, const struct op *op);
+int writer_add(struct writer *w, const struct plan_op *op);
 
 /* Adds only the guard of `op` to the txn of WRITER_ATOMIC. */
-int writer_require(struct writer *w, const struct op *op);
+int writer_require(struct writer *w, const struct plan_op *op);
 
 /* The same, but before any other call. These guards are left out if the server refuses the txn with
  * them for its size, or for the number of its comparisons. */
-int writer_prefer(struct writer *w, const struct op *op);
+int writer_prefer(struct writer *w, const struct plan_op *op);
 
 /* Sends what has been added, and waits for all responses. */
 int writer_flush(struct writer *w);

@@ -1,39 +1,16 @@
 /* Requests and messages that several commands on keys use; see call.h. */
 #include "call.h"
 
-#include <ctype.h>
-#include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "pb/pack.h"
+#include "plan/rules.h"
 
 enum { SHOWN_BYTES_MAX = 160 /* of a key in an error, which must have space left for the cause */ };
 
-bool key_ends_in_name(struct bytes prefix)
-{
-    const uint8_t last = prefix.len > 0 ? prefix.data[prefix.len - 1] : '/';
-    return isalnum(last) || !isascii(last);
-}
-
 int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em)
 {
-    if (!key_ends_in_name(*prefix)) return CLI_OK;
+    if (!plan_ends_in_name(*prefix)) return CLI_OK;
     *prefix = ctl_format(ctl, "%s/", cli_text(*prefix));
     return prefix->len > 0 ? CLI_OK : cli_fail_rc(em, E_NOMEM);
-}
-
-bool key_is_of_own_lock(struct bytes key, int64_t lease)
-{
-    char id[sizeof "ffffffffffffffff"];
-    const char *own = getenv("ETCD_LOCK_KEY");
-    const char *slash = own != NULL ? strrchr(own, '/') : NULL;
-    if (slash == NULL) return false;
-    const size_t len = (size_t)(slash - own) + 1;
-    if (!key_has_prefix(key, bytes_of(own, len))) return false;
-    (void)snprintf(id, sizeof id, "%" PRIx64, (uint64_t)lease);
-    return bytes_eq(key, bytes_str(own)) ||
-           (lease != 0 && bytes_eq(bytes_of(key.data + len, key.len - len), bytes_str(id)));
 }
 
 void key_blame(struct errmsg *em, struct bytes key)

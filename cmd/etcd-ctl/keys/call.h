@@ -23,15 +23,9 @@ static inline bool key_has_prefix(struct bytes key, struct bytes prefix)
     return key.len >= prefix.len && bytes_eq(bytes_of(key.data, prefix.len), prefix);
 }
 
-/* Returns whether `prefix` ends with a letter or digit, and so not with a separator. */
-bool key_ends_in_name(struct bytes prefix);
-
-/* Appends a slash to such a prefix, in the run's arena. Returns an exit code. */
+/* Appends a slash to a prefix that ends with a letter or digit, in the run's arena. Returns an exit
+ * code. */
 int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em);
-
-/* Returns whether `key` holds or waits for the lock under which this program runs: it is
- * NAME/LEASE, and has that lease. */
-bool key_is_of_own_lock(struct bytes key, int64_t lease);
 
 /* Puts the quoted key, shortened if it is long, before the text of `em`. */
 void key_blame(struct errmsg *em, struct bytes key);

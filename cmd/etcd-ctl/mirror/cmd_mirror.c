@@ -1,7 +1,7 @@
 /* make-mirror: its flags, the connection to the destination, and the order of its phases. */
 #include <inttypes.h>
 
-#include "../change/plan.h"
+#include "../change/change.h"
 #include "../following.h"
 #include "../keys/call.h"
 #include "../settings/context.h"
@@ -43,12 +43,15 @@ static int check_flags(const struct mirror_values *v, struct cli_call *call, str
     if (v->max_txn_ops < 0) return cli_fail(em, CLI_ERROR, "`--max-txn-ops` must not be negative");
     if (v->delete_extra && only_follows(v))
         return cli_fail(em, CLI_BAD_ARGS, "`--delete-extra` needs the copy that `--rev` skips");
-    if (v->delete_extra && v->prefix.len == 0 && ctl_flag_given(call, "prefix"))
-        return cli_fail(em, CLI_BAD_ARGS,
-                        "`--delete-extra` refuses an empty `--prefix`; omit it to mirror all keys");
+    const char *problem =
+        change_check_prefix(&(struct plan_rules){.command = PLAN_MIRROR,
+                                                 .prefix = v->prefix,
+                                                 .deletes = v->delete_extra,
+                                                 .allow_all = !ctl_flag_given(call, "prefix")});
+    if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     if (!ctl_flag_given(call, "max-deletes")) return CLI_OK;
-    const char *problem = v->delete_extra ? plan_check_limit(v->max_deletes)
-                                          : "`--max-deletes` needs `--delete-extra`";
+    problem = v->delete_extra ? change_check_limit(v->max_deletes)
+                              : "`--max-deletes` needs `--delete-extra`";
     return problem == NULL ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "%s", problem);
 }
 

@@ -33,7 +33,7 @@ struct following {
 static int flush(struct following *f, int64_t revision, bool has_put)
 {
     struct mirror *m = f->m;
-    struct op_counts *counts = &m->revisions.counts;
+    struct plan_op_counts *counts = &m->revisions.counts;
     counts->revision = 0;
     const int rc = writer_flush(&m->revisions);
     if (counts->revision == 0 || m->v->once) return rc; /* --once verifies */

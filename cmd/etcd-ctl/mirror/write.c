@@ -1,7 +1,7 @@
 /* Writes to the destination of make-mirror. Each key gets the destination's prefix, and no lease.
  *
  * A mirror usually begins with a copy: the source's keys are read at one revision and passed to the
- * engine (change/plan.h), which can compare them with the destination's and write only the
+ * engine (change/change.h), which can compare them with the destination's and write only the
  * differences. The same comparison, with the changes only counted, checks --max-deletes before a
  * copy and verifies the destination.
  *
@@ -9,16 +9,12 @@
  * writer that keeps the order of the revisions. */
 #include <inttypes.h>
 
-#include "../change/plan.h"
+#include "../change/change.h"
 #include "../keys/call.h"
 #include "mirror.h"
 #include "os/heap.h"
 
 #define REPORT_NS UINT64_C(30000000000)
-
-static const char SOURCE_IS_UNPROVEN[] =
-    "the source was restored or replaced, and may have lost its data; restore it first, or allow "
-    "the deletions with --max-deletes";
 
 void mirror_print_count(struct mirror *m)
 {
@@ -103,7 +99,7 @@ static int note_deletion(struct mirror_trial *t, struct bytes key)
 int mirror_add(struct mirror *m, const Mvccpb__Event *event)
 {
     const struct pb_kv kv = key_pair(event->kv);
-    struct op op = {
+    struct plan_op op = {
         .key = kv.key, .value = kv.value, .deletes = event->type != MVCCPB__EVENT__EVENT_TYPE__PUT};
     const int rc = rename_key(m, &op.key);
     if (rc < 0) return rc;
@@ -126,49 +122,52 @@ static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
     return rc < 0 ? rc : rename_key(s->m, &out->key);
 }
 
-/* Gives the source to `p`, of which the caller has set what differs between a copy and a check. */
-static int run_plan(struct mirror *m, struct plan *p)
+/* Gives the source to `c`. `rules` has what differs between a copy and a check. The destination is
+ * read at `stored_revision`, or with 0 at its latest. */
+static int run_plan(struct mirror *m, struct change *c, struct plan_rules rules,
+                    int64_t stored_revision)
 {
     struct source s = {m, mirror_keys(m, false, m->revision)};
-    p->rules.prefix = m->dest_prefix;
-    p->rules.deletes = m->v->delete_extra;
-    p->rules.leases = PLAN_LEASES_IGNORED;
-    p->out = writer_of(m);
-    if (!p->rules.compares) p->out.keys_max = 1; /* one put per key, as upstream */
-    if (m->v->once) p->out.bar = cli_bar_for(&m->ctl->err);
-    int rc = plan_init(p);
+    rules.command = PLAN_MIRROR;
+    rules.prefix = m->dest_prefix;
+    rules.allow_all = true;
+    rules.deletes = m->v->delete_extra;
+    rules.leases = PLAN_LEASES_IGNORED;
+    c->out = writer_of(m);
+    if (!rules.compares) c->out.keys_max = 1; /* one put per key, as upstream */
+    if (m->v->once) c->out.bar = cli_bar_for(&m->ctl->err);
+    int rc = change_init(c, &rules);
+    c->plan.stored_revision = stored_revision;
     if (rc == 0) rc = key_pager_open(&s.keys, m->em);
     m->revision = s.keys.revision;
-    if (rc == 0 && p->divert == NULL) rc = mirror_save(m);
+    if (rc == 0 && !c->only_counts) rc = mirror_save(m);
     if (rc == 0)
-        rc = plan_compare(p, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
-    if (p->divert == NULL) rc = plan_finish(p, rc);
-    if (p->out.counts.revision > 0) m->dest_revision = p->out.counts.revision;
+        rc = change_compare(c, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
+    if (!c->only_counts && s.keys.total == 0 && c->plan.deletions > 0)
+        cli_warn(&m->ctl->err,
+                 "the source has no keys, so all keys of the destination are deleted");
+    if (!c->only_counts) rc = change_finish(c, rc);
+    if (c->out.counts.revision > 0) m->dest_revision = c->out.counts.revision;
     key_pager_close(&s.keys);
-    plan_deinit(p);
+    change_deinit(c);
     return rc;
-}
-
-static int only_count(void *arg, const struct pb_kv *stored, const struct pb_kv *wanted)
-{
-    return 0;
 }
 
 /* The copy writes while it compares, so a limit needs an earlier pass over the same revisions. */
 int mirror_copy(struct mirror *m, bool compare)
 {
-    struct plan count = {.rules = {.compares = true, .max_deletes = m->v->max_deletes},
-                         .divert = only_count};
-    if (m->source_went_back && m->v->delete_extra) count.unproven = SOURCE_IS_UNPROVEN;
-    int rc = m->v->max_deletes.len > 0 || count.unproven != NULL ? run_plan(m, &count) : 0;
-    m->exceeds_limit = count.out.status == CLI_CONDITION_FALSE;
+    const struct plan_rules rules = {.compares = compare,
+                                     .is_complete = !m->source_went_back || !m->v->delete_extra,
+                                     .max_deletes = m->v->max_deletes};
+    struct change count = {.only_counts = true};
+    struct change copy = {.only_counts = false};
+    int rc = rules.max_deletes.len > 0 || !rules.is_complete ? run_plan(m, &count, rules, 0) : 0;
+    m->exceeds_limit = count.refusal != PLAN_ACCEPTED;
     if (rc < 0) return rc;
-    struct plan copy = {.rules = {.compares = compare, .on_empty = PLAN_EMPTY_WARNS},
-                        .stored_revision = count.stored_revision};
     m->copying = true;
-    rc = run_plan(m, &copy);
+    rc = run_plan(m, &copy, rules, count.plan.stored_revision);
     if (rc < 0) return rc;
-    m->unleased += copy.unleased.count;
+    m->unleased += copy.plan.notes[PLAN_NOTE_UNLEASED].count;
     m->copying = false;
     if (m->v->delete_extra) m->source_went_back = false;
     return mirror_save(m);
@@ -176,11 +175,12 @@ int mirror_copy(struct mirror *m, bool compare)
 
 int mirror_verify(struct mirror *m)
 {
-    struct plan p = {.rules.compares = true, .divert = only_count};
-    const int rc = run_plan(m, &p);
-    if (rc < 0 || p.puts + p.deletions == 0) return rc;
+    struct change c = {.only_counts = true};
+    const int rc = run_plan(m, &c, (struct plan_rules){.compares = true, .is_complete = true}, 0);
+    const uint64_t count = c.plan.puts + c.plan.deletions;
+    if (rc < 0 || count == 0) return rc;
     return CLI_INVALID(m->em,
                        "the destination differs from revision %" PRId64 " of the source in %" PRIu64
                        " key(s), so something else has changed it; --delete-extra makes it equal",
-                       m->revision, p.puts + p.deletions);
+                       m->revision, count);
 }

@@ -15,14 +15,10 @@ enum { BATCH_KEYS_MAX = 100 * 1000 /* --batch; servers accept 128 unless told ot
 struct bulk {
     const struct bulk_opts *o;
     struct bulk_in in;
-    struct plan plan;
+    struct change change;
     bool is_file; /* the input is the same when it is read again */
     bool is_pipe; /* it ends in the same way whether its producer has succeeded or not */
 };
-
-static const char PIPE_IS_UNPROVEN[] =
-    "a pipe cannot prove that it is complete; import a file whose producer has succeeded, or allow "
-    "the deletions with --max-deletes";
 
 static bool streams(const struct plan_rules *r)
 {
@@ -34,13 +30,13 @@ static bool streams(const struct plan_rules *r)
 static bool wait_for_input(void *arg)
 {
     struct bulk *b = arg;
-    return writer_wait(&b->plan.out, b->in.input.fd) == 0;
+    return writer_wait(&b->change.out, b->in.input.fd) == 0;
 }
 
 /* Fails at the present record. A stream first sends all before it. */
 static int fail_input(struct bulk *b, int status, int rc, const struct errmsg *why)
 {
-    struct writer *w = &b->plan.out;
+    struct writer *w = &b->change.out;
     const struct errmsg cause = *why;
     if (streams(&b->o->plan) && writer_flush(w) < 0) return writer_fail(w, status, rc);
     *w->em = cause;
@@ -52,14 +48,14 @@ static int fail_input(struct bulk *b, int status, int rc, const struct errmsg *w
 
 static int read_records(struct bulk *b)
 {
-    struct writer *w = &b->plan.out;
+    struct writer *w = &b->change.out;
     struct errmsg why = {""};
     struct cli_pair pair = {.lease = 0};
     uint64_t count = 0;
     int rc = 0;
     for (; (rc = bulk_next(&b->in, &pair, &why)) > 0; count++) {
         const struct pb_kv kv = bulk_pair(&pair);
-        rc = plan_take(&b->plan, &kv, b->in.old_key);
+        rc = change_take(&b->change, &kv, b->in.old_key);
         if (rc < 0 && (rc == E_INVAL || streams(&b->o->plan)))
             return fail_input(b, CLI_BAD_INPUT, rc, w->em);
         if (rc < 0) return rc;
@@ -94,15 +90,15 @@ static int open_input(struct bulk *b, struct ctl *ctl, struct errmsg *em)
 static const char *done_with(const struct plan_rules *r)
 {
     if (r->names_deletions) return "submitted for deletion";
-    if (r->guard == PLAN_IF_ABSENT) return "written or present";
-    return r->guard == PLAN_UNGUARDED ? "written" : "written or in conflict";
+    if (r->condition == PLAN_IF_ABSENT) return "written or present";
+    return r->condition == PLAN_ALWAYS ? "written" : "written or in conflict";
 }
 
 /* Says how far a stream has come. The producer of a pipe may give other records the next time:
  * after `get | del`, they begin where the first run has stopped. */
 static void tell_position(const struct bulk *b, struct cli_out *err)
 {
-    const struct writer *w = &b->plan.out;
+    const struct writer *w = &b->change.out;
     const uint64_t next = w->first_unsure > b->o->skip ? w->first_unsure : b->o->skip + 1;
     if (w->done == 0 && b->o->skip == 0 && w->failed_at <= next) return;
     cli_printf(err, "%" PRIu64 " %s %s", w->done, w->done == 1 ? "key was" : "keys were",
@@ -121,7 +117,7 @@ static void tell_position(const struct bulk *b, struct cli_out *err)
 
 static void tell_failure(const struct bulk *b)
 {
-    const struct writer *w = &b->plan.out;
+    const struct writer *w = &b->change.out;
     const char *record = bulk_record_name(&b->in);
     if (!streams(&b->o->plan)) {
         if (w->doubt_until > 0) key_note_doubt(w->ctl, w->em);
@@ -130,7 +126,7 @@ static void tell_failure(const struct bulk *b)
                        "at least %" PRIu64 " of %" PRIu64
                        " change(s) were made; run the import again to finish it%s\n",
                        w->done - w->counts.unmet, w->total,
-                       b->o->plan.guard == PLAN_IF_UNCHANGED
+                       b->o->plan.condition == PLAN_IF_UNCHANGED
                            ? ", and expect these changes among its conflicts"
                            : "");
         return;
@@ -162,19 +158,33 @@ void bulk_report(struct ctl *ctl, const uint64_t *written, const uint64_t *delet
     }
 }
 
-static int report(const struct plan *p)
+static void report_dry_run(const struct change *c)
 {
-    const struct writer *w = &p->out;
-    const struct plan_rules *r = &p->rules;
-    if (r->dry_run) return CLI_OK;
-    bulk_report(w->ctl, r->names_deletions ? NULL : &p->written,
+    const struct plan_rules *r = &c->plan.rules;
+    if (r->compares) {
+        change_print_forecast(c->out.ctl, &c->plan.puts, &c->plan.deletions);
+    } else {
+        change_print_forecast(c->out.ctl, r->names_deletions ? NULL : &c->listed,
+                              r->names_deletions ? &c->listed : NULL);
+    }
+}
+
+static int report(const struct change *c)
+{
+    const struct writer *w = &c->out;
+    const struct plan_rules *r = &c->plan.rules;
+    if (r->dry_run) {
+        report_dry_run(c);
+        return CLI_OK;
+    }
+    bulk_report(w->ctl, r->names_deletions ? NULL : &c->written,
                 r->names_deletions || r->deletes ? &w->counts.deleted : NULL, w->counts.revision);
     if (w->conflicts == 0) return CLI_OK;
-    return cli_fail(w->em, CLI_CONDITION_FALSE,
-                    "%" PRIu64
-                    " key(s) had a conflict, and were left as they are; revision %" PRId64
-                    " has the old values",
-                    w->conflicts, w->counts.before > 0 ? w->counts.before : p->stored_revision);
+    return cli_fail(
+        w->em, CLI_CONDITION_FALSE,
+        "%" PRIu64 " key(s) had a conflict, and were left as they are; revision %" PRId64
+        " has the old values",
+        w->conflicts, w->counts.before > 0 ? w->counts.before : c->plan.stored_revision);
 }
 
 int bulk_check_format(const struct ctl *ctl, struct errmsg *em)
@@ -191,7 +201,7 @@ static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struc
     const bool only_lists = r->dry_run && !r->compares;
     int status = open_input(b, ctl, em);
     if (status != CLI_OK) return status;
-    if (only_lists && r->guard != PLAN_IF_ABSENT && !r->names_deletions) {
+    if (only_lists && r->condition != PLAN_IF_ABSENT && !r->names_deletions) {
         status = ctl_settings(ctl, call, em);
     } else if (ctl->client == NULL) {
         status = ctl_connect(ctl, call, em);
@@ -206,28 +216,28 @@ static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struc
 static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)
 {
     const struct bulk_opts *o = b->o;
-    struct plan *p = &b->plan;
-    p->rules = o->plan;
-    p->rules.catches_signals = true;
-    if (b->is_pipe && !o->reports_drift) p->unproven = PIPE_IS_UNPROVEN;
-    p->may_lack_start = ctl->doubts_piped_line;
-    p->out = (struct writer){.ctl = ctl,
+    struct change *c = &b->change;
+    struct plan_rules rules = o->plan;
+    rules.is_complete = !b->is_pipe || o->reports_drift;
+    rules.may_lack_start = ctl->doubts_piped_line;
+    c->catches_signals = true;
+    c->out = (struct writer){.ctl = ctl,
                              .client = ctl->client,
                              .em = em,
-                             .mode = o->atomic ? WRITER_ATOMIC : WRITER_PARALLEL,
+                             .mode = WRITER_PARALLEL,
                              .keys_max = o->batch,
                              .skips_unmet = o->skips_present,
-                             .blames_key = o->plan.holds && !o->atomic,
+                             .blames_key = rules.holds && !rules.atomic,
                              .number = &b->in.number};
-    if (o->dir != NULL || isatty(b->in.input.fd) != 1) p->out.bar = cli_bar_for(&ctl->err);
+    if (o->dir != NULL || isatty(b->in.input.fd) != 1) c->out.bar = cli_bar_for(&ctl->err);
     if (streams(&o->plan)) b->in.input.wait = wait_for_input;
     b->in.input.wait_arg = b;
-    int rc = plan_init(p);
-    if (rc == 0) rc = o->dir != NULL ? import_dir(o->dir, p) : read_records(b);
-    rc = plan_finish(p, rc);
+    int rc = change_init(c, &rules);
+    if (rc == 0) rc = o->dir != NULL ? import_dir(o->dir, c) : read_records(b);
+    rc = change_finish(c, rc);
     if (rc < 0) tell_failure(b);
-    const int status = rc < 0 ? p->out.status : report(p);
-    plan_deinit(p);
+    const int status = rc < 0 ? c->out.status : report(c);
+    change_deinit(c);
     return status;
 }
 
@@ -244,7 +254,7 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
     bulk_in_init(&b.in, o, &ctl->err);
     int status = prepare(&b, ctl, call, em);
     if (status == CLI_OK) status = run(&b, ctl, em);
-    if (o->reports_drift) status = drift_status(&b.plan, status);
+    if (o->reports_drift) status = drift_status(&b.change.plan, status);
     (void)cli_out_flush(&ctl->err);
     if (o->file != NULL && b.in.input.fd >= 0) (void)close(b.in.input.fd);
     bulk_in_deinit(&b.in);
@@ -254,8 +264,8 @@ int bulk_run(struct ctl *ctl, struct cli_call *call, const struct bulk_opts *o, 
 static void choose_rules(const struct cli_bulk_values *v, struct bulk_opts *o)
 {
     o->plan.names_deletions = o->keys_only;
-    if (v->if_unchanged) o->plan.guard = PLAN_IF_UNCHANGED;
-    if (v->if_absent) o->plan.guard = PLAN_IF_ABSENT;
+    if (v->if_unchanged) o->plan.condition = PLAN_IF_UNCHANGED;
+    if (v->if_absent) o->plan.condition = PLAN_IF_ABSENT;
     if (v->no_leases && o->plan.leases == PLAN_LEASES_COPIED) o->plan.leases = PLAN_LEASES_REMOVED;
 }
 

@@ -3,7 +3,7 @@
 #ifndef ETCD_CTL_BULK_H
 #define ETCD_CTL_BULK_H
 
-#include "../change/plan.h"
+#include "../change/change.h"
 #include "../input.h"
 #include "cli/kv.h"
 #include "print/jsonl.h"
@@ -44,7 +44,6 @@ struct bulk_opts {
     /* Every key must have its prefix, which is added to the names of BULK_ENV and of `dir`. */
     struct plan_rules plan;
     size_t batch;
-    bool atomic;
     bool skips_present; /* with PLAN_IF_ABSENT, a key that exists is not a conflict */
     bool reports_drift; /* the exit code of a dry run is that of `diff` */
 };
@@ -107,10 +106,10 @@ int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, s
 /* Sets the dialect that --env-format names (bulk_env.c). Returns an exit code. */
 int bulk_env_dialect(struct bytes name, enum bulk_dialect *out, struct errmsg *em);
 
-/* Gives the plan each file below `dir`, with the plan's prefix before its relative path
- * (import_dir.c). Errors, with the path in the plan's `em`: E_INVAL an entry is neither a file nor
+/* Gives `change` each file below `dir`, with the plan's prefix before its relative path
+ * (import_dir.c). Errors, with the path in its `em`: E_INVAL an entry is neither a file nor
  * a directory, or a mounted volume has changed; those of the file system and of the plan. */
-int import_dir(const char *dir, struct plan *plan);
+int import_dir(const char *dir, struct change *change);
 
 /* --- the command (bulk.c) --------------------------------------------------------------------- */
 

@@ -233,7 +233,7 @@ int bulk_next(struct bulk_in *in, struct cli_pair *out, struct errmsg *em)
     if (rc < 0) return rc == E_EOF ? 0 : rc;
     in->old_key = BYTES_EMPTY;
     if (!in->o->keys_only && !out->has_value) return CLI_INVALID(em, "no \"value\"");
-    if (in->o->plan.guard == PLAN_IF_UNCHANGED && !out->has_mod_revision && !in->o->takes_new)
+    if (in->o->plan.condition == PLAN_IF_UNCHANGED && !out->has_mod_revision && !in->o->takes_new)
         return CLI_INVALID(em, "--if-unchanged needs a number in \"mod_revision\"; 0 means absent");
     rc = map_prefix(in, &out->key, em);
     if (rc < 0) return rc;

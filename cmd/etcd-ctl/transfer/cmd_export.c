@@ -85,7 +85,8 @@ static const char *check_sync(const struct export_values *v, struct bytes prefix
         return "`--allow-empty` and `--allow-root` need `--sync`";
     if (v->follow && (v->get.revision != 0 || bytes_eq(v->get.consistency, bytes_str("s"))))
         return "`--follow` cannot be combined with `--rev` or `--consistency=s`";
-    return v->sync ? plan_check_prefix(prefix, v->allow_root) : NULL;
+    return change_check_prefix(&(struct plan_rules){
+        .command = PLAN_EXPORT, .prefix = prefix, .deletes = v->sync, .allow_root = v->allow_root});
 }
 
 /* Finds the prefix and the command. A single argument is the prefix, even after --. */

@@ -7,7 +7,7 @@ struct import_values {
     struct plan_rules plan;
     struct bytes dir, env_format;
     struct cli_words prefix_map, excluded;
-    bool refuse_unmapped, keep_unmapped, env, sync, atomic, allow_empty, allow_root, exit_code;
+    bool refuse_unmapped, keep_unmapped, env, sync, exit_code;
 };
 
 /* Returns whether the input has names, which the prefix turns into keys. */
@@ -18,7 +18,7 @@ static bool has_names(const struct import_values *v)
 
 static bool reads_whole(const struct import_values *v)
 {
-    return has_names(v) || v->sync || v->atomic;
+    return has_names(v) || v->sync || v->plan.atomic;
 }
 
 /* These return what is wrong with the flags, or NULL. */
@@ -64,7 +64,7 @@ static const char *check_guards(const struct import_values *v, struct cli_call *
         return "`--rev` needs a positive revision, `--sync` and `--if-unchanged`";
     if (v->exit_code && (!v->sync || !v->plan.dry_run))
         return "`--exit-code` needs `--sync` and `--dry-run`";
-    return limited ? plan_check_limit(v->plan.max_deletes) : NULL;
+    return limited ? change_check_limit(v->plan.max_deletes) : NULL;
 }
 
 static const char *check_condition(const struct import_values *v)
@@ -81,13 +81,13 @@ static const char *check_condition(const struct import_values *v)
 static const char *check_mode(const struct import_values *v)
 {
     if (v->sync && v->plan.prefix.len == 0) return "`--sync` needs a `--prefix`";
-    if ((v->allow_empty || v->allow_root) && !v->sync)
+    if ((v->plan.allow_empty || v->plan.allow_root) && !v->sync)
         return "`--allow-empty` and `--allow-root` need `--sync`";
-    if (v->bulk.if_absent && (v->sync || v->atomic))
+    if (v->bulk.if_absent && (v->sync || v->plan.atomic))
         return "`--if-absent` cannot be combined with `--sync` or `--atomic`";
     if (v->bulk.skip != 0 && reads_whole(v))
         return "`--skip` cannot be combined with `--dir`, `--env`, `--sync` or `--atomic`";
-    return v->sync ? plan_check_prefix(v->plan.prefix, v->allow_root) : NULL;
+    return change_check_prefix(&v->plan);
 }
 
 static const char *check_flags(const struct import_values *v, struct cli_call *call)
@@ -106,19 +106,18 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
     struct import_values values = *(const struct import_values *)call->values;
     const struct import_values *v = &values;
     values.env |= ctl_flag_given(call, "env-format");
+    values.plan.command = PLAN_IMPORT;
+    values.plan.holds = reads_whole(v);
+    values.plan.compares = values.plan.deletes = v->sync;
     struct bulk_opts o = {.dir = v->dir.len > 0 ? cli_text(v->dir) : NULL,
                           .takes_new = true,
                           .keeps_unmapped = v->keep_unmapped,
                           .plan = v->plan,
-                          .atomic = v->atomic,
                           .skips_present = v->bulk.if_absent,
                           .reports_drift = v->exit_code};
     o.plan.filter.patterns = v->excluded.items;
     o.plan.filter.pattern_count = v->excluded.count;
     o.plan.filter.for_files = o.dir != NULL;
-    o.plan.holds = reads_whole(v);
-    o.plan.compares = o.plan.deletes = v->sync;
-    o.plan.on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_BAD_INPUT;
     const char *problem = check_flags(v, call);
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     if (call->args.count > 0 && !bytes_eq(call->args.items[0], bytes_str("-")))
@@ -135,10 +134,11 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
 #define AT(field) offsetof(struct import_values, field)
 
 static const struct cli_flag ROWS[] = {
-    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL,
+    {"allow-empty", CLI_BOOL, 0, AT(plan.allow_empty), NULL,
      "let --sync delete all keys of the prefix if the input is empty", NULL},
-    {"allow-root", CLI_BOOL, 0, AT(allow_root), NULL, "let --sync accept the prefix /", NULL},
-    {"atomic", CLI_BOOL, 0, AT(atomic), NULL, "make all changes in one transaction, or fail", NULL},
+    {"allow-root", CLI_BOOL, 0, AT(plan.allow_root), NULL, "let --sync accept the prefix /", NULL},
+    {"atomic", CLI_BOOL, 0, AT(plan.atomic), NULL, "make all changes in one transaction, or fail",
+     NULL},
     {"base64", CLI_BOOL, 0, AT(bulk.base64), NULL,
      "\"key\" and \"value\" are base64, as in get -w json", NULL},
     {"batch", CLI_INT, 0, AT(bulk.batch), "100", "keys per transaction", NULL},

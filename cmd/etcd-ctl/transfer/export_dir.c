@@ -3,9 +3,9 @@
 
 #include <limits.h>
 
-#include "../change/plan.h"
 #include "export_strays.h"
 #include "os/heap.h"
+#include "plan/plan.h"
 
 /* The pass that checks all names. */
 struct check {
@@ -116,9 +116,12 @@ static int write_key(void *arg, struct bytes name, struct bytes value, struct er
     return rc <= 0 ? rc : export_tree_put(&w->d->tree, name, value, &w->error);
 }
 
-static int add_extra(void *extra, const struct pb_kv *file, const struct pb_kv *none)
+static int plan_removal(struct plan *p, struct bytes name, struct buf *extra)
 {
-    const int rc = buf_put_bytes(extra, file->key);
+    struct plan_step s = {.stored = &(struct pb_kv){.key = name}};
+    int rc = plan_decide(p, &s);
+    if (rc < 0 || s.action != PLAN_DO_DELETE) return rc;
+    rc = buf_put_bytes(extra, name);
     return rc < 0 ? rc : buf_put_u8(extra, 0);
 }
 
@@ -126,24 +129,28 @@ static int add_extra(void *extra, const struct pb_kv *file, const struct pb_kv *
 static int plan_removals(const struct export_dir *d, struct buf *extra, struct errmsg *em)
 {
     const struct export_values *v = d->job->v;
-    struct plan p = {
-        .rules = {.filter = v->filter,
-                  .deletes = v->sync,
-                  .on_empty = v->allow_empty ? PLAN_EMPTY_ALLOWED : PLAN_EMPTY_NOT_FOUND},
-        .out = {.ctl = d->job->ctl, .em = em},
-        .divert = add_extra,
-        .arg = extra,
-        .source_count = d->key_count};
-    struct pb_kv file = {.lease = 0};
+    const struct plan_rules rules = {.command = PLAN_EXPORT,
+                                     .filter = v->filter,
+                                     .deletes = v->sync,
+                                     .allow_all = true, /* the plan gets names, not keys */
+                                     .allow_empty = v->allow_empty};
+    struct plan p;
+    struct bytes name;
     void *entry = NULL;
-    int rc = plan_init(&p);
-    for (size_t at = 0; rc == 0 && map_bytes_next(&d->list.entries, &at, &file.key, &entry);) {
-        if (!((const struct export_entry *)entry)->seen && file.key.data[file.key.len - 1] != '/')
-            rc = plan_add(&p, &file, NULL);
+    int rc = 0;
+    plan_init(&p, &rules, &os_heap, 0);
+    p.source_count = d->key_count;
+    for (size_t at = 0; rc == 0 && map_bytes_next(&d->list.entries, &at, &name, &entry);) {
+        if (!((const struct export_entry *)entry)->seen && !keytext_is_directory(name))
+            rc = plan_removal(&p, name, extra);
     }
-    rc = plan_finish(&p, rc);
+    const enum plan_refusal refusal = plan_check(&p);
     plan_deinit(&p);
-    if (rc < 0 || d->key_count > 0 || v->allow_empty || v->follow) return p.out.status;
+    if (rc < 0) return cli_fail_rc(em, rc);
+    if (refusal != PLAN_ACCEPTED)
+        return cli_fail(em, CLI_NOT_FOUND,
+                        "the prefix has no keys; to delete all their files, add --allow-empty");
+    if (d->key_count > 0 || v->allow_empty || v->follow) return CLI_OK;
     return ctl_fail_if_strict(d->job->ctl, CLI_NOT_FOUND, "key not found", em);
 }
 

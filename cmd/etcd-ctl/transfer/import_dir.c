@@ -23,7 +23,7 @@ struct walk {
     size_t depth;
     struct buf key, value;
     size_t prefix_len;
-    struct plan *plan;
+    struct change *change;
     struct errmsg *em;
 };
 
@@ -89,7 +89,7 @@ static int read_file(struct walk *w, int parent, const char *name)
     if (rc == E_TOOBIG)
         errmsg_set(w->em, "longer than %d MiB, the limit", INPUT_REQUEST_BYTES_MAX / INPUT_MIB);
     const struct pb_kv kv = {.key = buf_bytes(&w->key), .value = buf_bytes(&w->value)};
-    return rc < 0 ? rc : plan_take(w->plan, &kv, BYTES_EMPTY);
+    return rc < 0 ? rc : change_take(w->change, &kv, BYTES_EMPTY);
 }
 
 static int visit(struct walk *w, int parent, const char *name)
@@ -120,7 +120,7 @@ static int take_entry(struct walk *w, const struct level *level, const char *nam
     int rc = buf_put_str(&w->key, name);
     if (rc < 0) return rc;
     const struct bytes path = bytes_of(w->key.data + w->prefix_len, w->key.len - w->prefix_len);
-    if (keytext_excludes(&w->plan->rules.filter, path)) return 0;
+    if (keytext_excludes(&w->change->plan.rules.filter, path)) return 0;
     if (mounted && links_to(dirfd(level->dir), name, "..data/", target))
         return visit(w, level->data, target + sizeof DATA);
     return visit(w, dirfd(level->dir), name);
@@ -142,11 +142,11 @@ static int step(struct walk *w)
     return take_entry(w, level, entry->d_name);
 }
 
-int import_dir(const char *dir, struct plan *plan)
+int import_dir(const char *dir, struct change *change)
 {
-    const struct bytes prefix = plan->rules.prefix;
-    struct errmsg *em = plan->out.em;
-    struct walk w = {.prefix_len = prefix.len, .plan = plan, .em = em};
+    const struct bytes prefix = change->plan.rules.prefix;
+    struct errmsg *em = change->out.em;
+    struct walk w = {.prefix_len = prefix.len, .change = change, .em = em};
     buf_init(&w.key, &os_heap, INPUT_REQUEST_BYTES_MAX);
     buf_init(&w.value, &os_heap, INPUT_REQUEST_BYTES_MAX);
     int rc = buf_put_bytes(&w.key, prefix);

@@ -27,8 +27,8 @@ static int step(struct side *s, struct errmsg *em)
     return s->end ? 0 : rc;
 }
 
-int offline_diff(const struct offline_key_stream sides[2], bool value_only, offline_diff_fn each,
-                 void *arg, struct errmsg *em)
+int offline_merge(const struct offline_key_stream sides[2], offline_diff_fn each, void *arg,
+                  struct errmsg *em)
 {
     struct side x = {.keys = &sides[0]};
     struct side y = {.keys = &sides[1]};
@@ -36,14 +36,29 @@ int offline_diff(const struct offline_key_stream sides[2], bool value_only, offl
     if (rc == 0) rc = step(&y, em);
     while (rc == 0 && !(x.end && y.end)) {
         int order = x.end ? 1 : y.end ? -1 : bytes_cmp(x.kv.key, y.kv.key);
-        if (order != 0)
-            rc = each(arg, order < 0 ? &x.kv : NULL, order < 0 ? NULL : &y.kv);
-        else if (!same(&x.kv, &y.kv, value_only))
-            rc = each(arg, &x.kv, &y.kv);
+        rc = each(arg, order <= 0 ? &x.kv : NULL, order >= 0 ? &y.kv : NULL);
         if (rc == 0 && order <= 0) rc = step(&x, em);
         if (rc == 0 && order >= 0) rc = step(&y, em);
     }
     return rc;
+}
+
+struct differences {
+    bool value_only;
+    offline_diff_fn each;
+    void *arg;
+};
+
+static int pass_difference(void *arg, const struct pb_kv *a, const struct pb_kv *b)
+{
+    const struct differences *d = arg;
+    return a != NULL && b != NULL && same(a, b, d->value_only) ? 0 : d->each(d->arg, a, b);
+}
+
+int offline_diff(const struct offline_key_stream sides[2], bool value_only, offline_diff_fn each,
+                 void *arg, struct errmsg *em)
+{
+    return offline_merge(sides, pass_difference, &(struct differences){value_only, each, arg}, em);
 }
 
 /* --- printing --------------------------------------------------------------------------------- */

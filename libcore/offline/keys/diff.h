@@ -12,12 +12,16 @@ struct offline_key_stream {
     void *arg;
 };
 
-/* Takes a key that differs; `a` or `b` is NULL where it is missing. Non-zero ends the merge. */
+/* Takes a key; `a` or `b` is NULL where it is missing. Non-zero ends the merge. */
 typedef int (*offline_diff_fn)(void *arg, const struct pb_kv *a, const struct pb_kv *b);
 
-/* Calls `each` for every key that differs, in key order. Revisions, version and lease count too,
- * unless `value_only` is set or one side has no mod revision.
+/* Calls `each` for every key of either side, in key order.
  * Errors: those of the streams; what `each` returned. */
+int offline_merge(const struct offline_key_stream sides[2], offline_diff_fn each, void *arg,
+                  struct errmsg *em);
+
+/* The same for only the keys that differ. Revisions, version and lease count too, unless
+ * `value_only` is set or one side has no mod revision. */
 int offline_diff(const struct offline_key_stream sides[2], bool value_only, offline_diff_fn each,
                  void *arg, struct errmsg *em);
 

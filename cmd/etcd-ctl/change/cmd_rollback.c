@@ -2,9 +2,9 @@
  * requires the key to be as it was read, so that a concurrent write is never overwritten. */
 #include <inttypes.h>
 
-#include "../change/plan.h"
-#include "call.h"
-#include "pager.h"
+#include "../keys/call.h"
+#include "../keys/pager.h"
+#include "change.h"
 
 enum { BATCH_KEYS_MAX = 100 /* servers accept 128 operations by default */ };
 
@@ -14,47 +14,54 @@ struct ctl_rollback_values {
     bool dry_run, no_leases;
 };
 
-static int roll_back(struct ctl *ctl, const struct ctl_rollback_values *v, struct errmsg *em)
+static struct plan_rules rules_of(const struct ctl_rollback_values *v)
 {
-    struct key_pager past = {.ctl = ctl, .prefix = v->prefix, .revision = v->revision};
-    struct plan p = {.rules = {.prefix = v->prefix,
+    return (struct plan_rules){.command = PLAN_ROLLBACK,
+                               .prefix = v->prefix,
                                .compares = true,
                                .deletes = true,
                                .dry_run = v->dry_run,
-                               .lists = true,
-                               .catches_signals = true,
-                               .guard = PLAN_IF_AS_COMPARED,
-                               .leases = v->no_leases ? PLAN_LEASES_REMOVED : PLAN_LEASES_IF_ALIVE},
-                     .out = {.ctl = ctl,
-                             .client = ctl->client,
-                             .em = em,
-                             .mode = WRITER_ORDERED,
-                             .keys_max = (size_t)v->batch,
-                             .bar = cli_bar_for(&ctl->err)}};
-    int rc = plan_init(&p);
+                               .condition = PLAN_IF_AS_COMPARED,
+                               .leases = v->no_leases ? PLAN_LEASES_REMOVED : PLAN_LEASES_IF_ALIVE};
+}
+
+static int roll_back(struct ctl *ctl, const struct ctl_rollback_values *v, struct errmsg *em)
+{
+    const struct plan_rules rules = rules_of(v);
+    struct key_pager past = {.ctl = ctl, .prefix = v->prefix, .revision = v->revision};
+    struct change c = {.out = {.ctl = ctl,
+                               .client = ctl->client,
+                               .em = em,
+                               .mode = WRITER_ORDERED,
+                               .keys_max = (size_t)v->batch,
+                               .bar = cli_bar_for(&ctl->err)},
+                       .lists = true,
+                       .catches_signals = true};
+    int rc = change_init(&c, &rules);
     if (rc == 0) rc = key_pager_open(&past, em);
     if (rc == 0)
-        rc = plan_compare(&p, (struct offline_key_stream){key_pager_next, &past},
-                          (uint64_t)past.total);
-    rc = plan_finish(&p, rc);
-    if (p.out.doubt_until > 0) key_note_doubt(ctl, em);
-    if (rc < 0 && p.out.done + p.out.doubt_until > 0)
+        rc = change_compare(&c, (struct offline_key_stream){key_pager_next, &past},
+                            (uint64_t)past.total);
+    rc = change_finish(&c, rc);
+    if (c.out.doubt_until > 0) key_note_doubt(ctl, em);
+    if (rc < 0 && c.out.done + c.out.doubt_until > 0)
         cli_printf(&ctl->err,
                    "%s%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
-                   p.out.doubt_until > 0 ? "at least " : "", p.out.done, p.stored_revision);
+                   c.out.doubt_until > 0 ? "at least " : "", c.out.done, c.plan.stored_revision);
     key_pager_close(&past);
-    plan_deinit(&p);
-    if (rc < 0 || p.skipped == 0) return p.out.status;
+    change_deinit(&c);
+    if (rc < 0 || c.plan.notes[PLAN_NOTE_SKIPPED].count == 0) return c.out.status;
     return ctl_fail_if_strict(ctl, CLI_NOT_FOUND, "the rollback is incomplete", em);
 }
 
 static int check_arguments(const struct cli_call *call, struct errmsg *em)
 {
     const struct ctl_rollback_values *v = call->values;
+    const struct plan_rules rules = rules_of(v);
+    const char *problem = change_check_prefix(&rules);
     if (call->args.count > 0)
         return cli_fail(em, CLI_BAD_ARGS, "rollback takes no arguments; use --prefix and --rev");
-    if (v->prefix.len == 0)
-        return cli_fail(em, CLI_BAD_ARGS, "rollback needs a `--prefix` that is not empty");
+    if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     if (v->revision <= 0) return cli_fail(em, CLI_BAD_ARGS, "rollback needs a positive `--rev`");
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", BATCH_KEYS_MAX);

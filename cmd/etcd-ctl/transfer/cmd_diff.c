@@ -1,11 +1,11 @@
 /* diff: compares the keys of two clusters, snapshots or exports. */
 #include <unistd.h>
 
+#include "../keys/pager.h"
 #include "../settings/context.h"
-#include "../transfer/export_reader.h"
+#include "export_reader.h"
 #include "offline/keys/diff.h"
 #include "os/disk.h"
-#include "pager.h"
 
 struct side {
     struct bytes name;

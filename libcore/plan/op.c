@@ -1,5 +1,5 @@
 /* Encodes operations, and reads their results; see op.h. */
-#include "op.h"
+#include "plan/op.h"
 
 #include "etcdserverpb.pb-c.h"
 #include "pb/wire.h"
@@ -22,14 +22,20 @@ enum {
 
 enum { FRAMING_BYTES_MAX = 96 /* the tags, lengths and numbers of an operation */ };
 
-size_t op_size_max(const struct op *op)
+bool plan_op_is_met(const struct plan_op *op, int64_t mod_revision)
 {
-    return (op->guard != OP_ALWAYS ? 2 : 1) * op->key.len + op->value.len + FRAMING_BYTES_MAX;
+    if (op->guard == PLAN_OP_IF_AT) return mod_revision == op->revision;
+    return op->guard == PLAN_OP_ALWAYS || mod_revision <= op->revision;
 }
 
-int op_put_guard(const struct op *op, struct buf *txn)
+size_t plan_op_size_max(const struct plan_op *op)
 {
-    const bool less = op->guard == OP_IF_NOT_AFTER;
+    return (op->guard != PLAN_OP_ALWAYS ? 2 : 1) * op->key.len + op->value.len + FRAMING_BYTES_MAX;
+}
+
+int plan_op_put_guard(const struct plan_op *op, struct buf *txn)
+{
+    const bool less = op->guard == PLAN_OP_IF_NOT_AFTER;
     struct pb_writer w = pb_writer_take(txn);
     const size_t compare = pb_begin(&w, TXN_COMPARE);
     if (less) pb_add_number(&w, COMPARE_RESULT, ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS);
@@ -41,14 +47,14 @@ int op_put_guard(const struct op *op, struct buf *txn)
     return pb_writer_give(&w, txn);
 }
 
-int op_put(const struct op *op, bool nests, struct buf *txn)
+int plan_op_put(const struct plan_op *op, bool nests, struct buf *txn)
 {
     const size_t before = txn->len;
-    const bool guarded = op->guard != OP_ALWAYS;
+    const bool guarded = op->guard != PLAN_OP_ALWAYS;
     struct pb_writer w = pb_writer_take(txn);
     const size_t outer = guarded && nests ? pb_begin(&w, TXN_SUCCESS) : 0;
     const size_t inner = guarded && nests ? pb_begin(&w, TXN) : 0;
-    if (guarded && w.rc == 0) w.rc = op_put_guard(op, &w.buf);
+    if (guarded && w.rc == 0) w.rc = plan_op_put_guard(op, &w.buf);
     const size_t element = pb_begin(&w, TXN_SUCCESS);
     const size_t request = pb_begin(&w, op->deletes ? DELETE : PUT);
     pb_add_bytes(&w, KEY, op->key);
@@ -70,7 +76,7 @@ static struct pb_field first_request(struct bytes ops)
     return pb_first(pb_first(ops, TXN_SUCCESS).data, 0);
 }
 
-struct bytes op_take(struct bytes *ops, size_t count)
+struct bytes plan_op_take(struct bytes *ops, size_t count)
 {
     struct pb_reader r = pb_reader_of(*ops);
     struct pb_field f;
@@ -81,12 +87,13 @@ struct bytes op_take(struct bytes *ops, size_t count)
     return taken;
 }
 
-struct op op_first(struct bytes ops)
+struct plan_op plan_op_first(struct bytes ops)
 {
     struct pb_field request = first_request(ops);
     if (request.number == TXN) request = first_request(ops = request.data);
     const struct pb_field head = pb_first(ops, 0);
-    struct op op = {.key = pb_first(request.data, KEY).data, .deletes = request.number == DELETE};
+    struct plan_op op = {.key = pb_first(request.data, KEY).data,
+                         .deletes = request.number == DELETE};
     if (head.number != TXN_COMPARE) return op;
     op.revision = (int64_t)pb_first(head.data, COMPARE_MOD_REVISION).value;
     return op;
@@ -98,23 +105,22 @@ static bool is_single(struct bytes ops)
     return pb_len_size(TXN_SUCCESS, pb_first(ops, 0).data.len) == ops.len;
 }
 
-struct client_request op_request(struct bytes ops, uint64_t timeout_ns)
+struct plan_op_request plan_op_request(struct bytes ops)
 {
     static const char *const PATHS[] = {[PUT] = "/etcdserverpb.KV/Put",
                                         [DELETE] = "/etcdserverpb.KV/DeleteRange",
                                         [TXN] = "/etcdserverpb.KV/Txn"};
     const struct pb_field request = is_single(ops) ? first_request(ops)
                                                    : (struct pb_field){.number = TXN, .data = ops};
-    return (struct client_request){
-        .path = PATHS[request.number], .body = request.data, .timeout_ns = timeout_ns};
+    return (struct plan_op_request){PATHS[request.number], request.data};
 }
 
 /* Counts the response to the one operation `ops`. */
 static void count_one(struct bytes ops, struct pb_field response, int64_t revision,
-                      struct op_counts *counts, op_fn on_unmet, void *arg)
+                      struct plan_op_counts *counts, plan_op_fn on_unmet, void *arg)
 {
     if (response.number == TXN) {
-        const struct op op = op_first(ops);
+        const struct plan_op op = plan_op_first(ops);
         const bool applied = pb_first(response.data, SUCCEEDED).value != 0;
         counts->unmet += !applied;
         if (!applied) on_unmet(arg, &op);
@@ -126,8 +132,8 @@ static void count_one(struct bytes ops, struct pb_field response, int64_t revisi
     if (counts->before == 0 || before < counts->before) counts->before = before;
 }
 
-bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts, op_fn on_unmet,
-              void *arg)
+bool plan_op_count(struct bytes ops, struct bytes response, struct plan_op_counts *counts,
+                   plan_op_fn on_unmet, void *arg)
 {
     const struct bytes header = pb_first(response, HEADER).data;
     const int64_t revision = (int64_t)pb_first(header, HEADER_REVISION).value;
@@ -141,7 +147,7 @@ bool op_count(struct bytes ops, struct bytes response, struct op_counts *counts,
     }
     while (pb_next(&r, &f) > 0) {
         if (f.number == RESPONSES)
-            count_one(op_take(&ops, 1), pb_first(f.data, 0), revision, counts, on_unmet, arg);
+            count_one(plan_op_take(&ops, 1), pb_first(f.data, 0), revision, counts, on_unmet, arg);
     }
     return pb_first(response, SUCCEEDED).value != 0;
 }
