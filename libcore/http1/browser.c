@@ -83,14 +83,25 @@ struct bytes http1_request_host(const struct http1_request *req)
     return site_of(http1_request_get(req, "Host")).host;
 }
 
+static bool has_field(const struct http1_request *req, const char *name)
+{
+    return http1_request_get(req, name).data != NULL;
+}
+
+/* A page can change most headers of its requests, also the User-Agent. So only those count that the
+ * Fetch standard keeps from it: it cannot set or remove Origin and Sec-Fetch-*, and it can give
+ * Accept-Language another value, but cannot remove that header. */
 bool http1_is_from_browser(const struct http1_request *req)
 {
-    const struct bytes agent = http1_request_get(req, "User-Agent");
-    /* PowerShell's agent begins as a browser's does. */
-    if (find(agent, "Mozilla/") != NULL && find(agent, "PowerShell/") == NULL) return true;
-    /* A page may choose its own agent, but its browser adds these to every POST. */
-    return http1_request_get(req, "Origin").data != NULL &&
-           http1_request_get(req, "Accept-Language").data != NULL;
+    /* Node's fetch sends the first alone. A browser sends both, or neither. */
+    if (has_field(req, "Sec-Fetch-Mode") && !has_field(req, "Sec-Fetch-Site")) return false;
+    const bool has_language = has_field(req, "Accept-Language");
+    if (!has_field(req, "Origin")) {
+        return has_language && (bytes_eq(req->method, bytes_str("GET")) ||
+                                bytes_eq(req->method, bytes_str("HEAD")));
+    }
+    /* A WebSocket need not have a language, but a page cannot change its agent. */
+    return has_language || find(http1_request_get(req, "User-Agent"), "Mozilla/") != NULL;
 }
 
 static bool is_address(struct bytes host)

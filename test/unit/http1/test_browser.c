@@ -9,23 +9,28 @@
 #include "http1/browser.h"
 
 #define BROWSER "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/128.0"
+#define PAGE    .agent = BROWSER, .language = "en"
 #define ALLOWED HTTP1_PAGE_ALLOWED
 #define FOREIGN HTTP1_PAGE_FOREIGN
 #define REBOUND HTTP1_PAGE_REBOUND
 
 struct row {
     enum http1_page_verdict verdict;
-    const char *host, *origin, *agent, *language;
+    const char *host, *origin, *agent, *language, *mode, *site;
+    const char *method; /* NULL: GET */
 };
 
 static void expect_rows(const struct http1_pages *pages, bool tls, const struct row *rows)
 {
-    static const char *const NAMES[] = {"host", "origin", "user-agent", "accept-language"};
+    static const char *const NAMES[] = {
+        "host", "origin", "user-agent", "accept-language", "sec-fetch-mode", "sec-fetch-site"};
+    enum { FIELDS = sizeof NAMES / sizeof *NAMES };
     for (const struct row *r = rows; r->host != NULL; r++) {
-        const char *const values[] = {r->host, r->origin, r->agent, r->language};
-        struct http1_field fields[4];
-        struct http1_request req = {.fields = fields};
-        for (size_t i = 0; i < 4; i++) {
+        const char *const values[] = {r->host, r->origin, r->agent, r->language, r->mode, r->site};
+        struct http1_field fields[FIELDS];
+        struct http1_request req = {.method = bytes_str(r->method != NULL ? r->method : "GET"),
+                                    .fields = fields};
+        for (size_t i = 0; i < FIELDS; i++) {
             if (values[i] == NULL) continue;
             fields[req.field_count].name = bytes_str(NAMES[i]);
             fields[req.field_count++].value = bytes_str(values[i]);
@@ -75,24 +80,47 @@ static void only_browsers_need_a_known_name_and_only_without_tls(void **state)
                                         "https://peer.example:2380"};
     static const struct http1_pages PAGES = {.hosts = {TEXTS, 1},
                                              .urls = {{TEXTS + 1, 1}, {TEXTS + 2, 1}}};
-    static const struct row ROWS[] = {
-        {REBOUND, "evil.example:2379", .agent = BROWSER},
-        {REBOUND, "127.0.0.1.evil.example", .agent = BROWSER},
-        {REBOUND, "localhost.evil.example", .agent = BROWSER},
-        {REBOUND, "", .agent = BROWSER},
-        {REBOUND, "evil.example:1", "http://evil.example:1", "curl/8", "en"},
-        {ALLOWED, "10.1.2.3:2379", .agent = BROWSER},
-        {ALLOWED, "[fe80::1]:2379", .agent = BROWSER},
-        {ALLOWED, "LOCALHOST:2379", .agent = BROWSER},
-        {ALLOWED, "listed.example:1", .agent = BROWSER},
-        {ALLOWED, "client.example:1", .agent = BROWSER},
-        {ALLOWED, "peer.example", .agent = BROWSER},
-        {ALLOWED, "any.example", .agent = "node", .language = "*"},
-        {ALLOWED, "any.example", .agent = "Mozilla/5.0 (Linux; en-US) PowerShell/7.4.0"},
-        {0}};
-    static const struct row VERIFIED[] = {{ALLOWED, "any.example", .agent = BROWSER}, {0}};
+    static const struct row ROWS[] = {{REBOUND, "evil.example:2379", PAGE},
+                                      {REBOUND, "127.0.0.1.evil.example", PAGE},
+                                      {REBOUND, "localhost.evil.example", PAGE},
+                                      {REBOUND, "", PAGE},
+                                      {ALLOWED, "10.1.2.3:2379", PAGE},
+                                      {ALLOWED, "[fe80::1]:2379", PAGE},
+                                      {ALLOWED, "LOCALHOST:2379", PAGE},
+                                      {ALLOWED, "listed.example:1", PAGE},
+                                      {ALLOWED, "client.example:1", PAGE},
+                                      {ALLOWED, "peer.example", PAGE},
+                                      {0}};
+    static const struct row VERIFIED[] = {{ALLOWED, "any.example", PAGE}, {0}};
     expect_rows(&PAGES, false, ROWS);
     expect_rows(&PAGES, true, VERIFIED);
+}
+
+static void no_header_that_a_page_can_set_hides_its_browser(void **state)
+{
+    static const struct row ROWS[] = {
+        {REBOUND, "evil.example", .agent = "curl/8", .language = "en"},
+        {REBOUND, "evil.example", .agent = "node", .language = "*"},
+        {REBOUND, "evil.example", .agent = "Mozilla/5.0 PowerShell/7.4.0", .language = ""},
+        {REBOUND, "evil.example", .language = "en", .method = "HEAD"},
+        {REBOUND, "evil.example", "http://evil.example", "curl/8", "en", .method = "POST"},
+        {REBOUND, "evil.example", "http://evil.example", .agent = BROWSER},
+        {REBOUND, "evil.example", PAGE, .mode = "cors", .site = "same-origin"},
+        {0}};
+    expect_rows(&(struct http1_pages){0}, false, ROWS);
+}
+
+static void programs_that_resemble_a_browser_may_use_any_name(void **state)
+{
+    static const struct row ROWS[] = {
+        {ALLOWED, "any.example", .agent = "Mozilla/5.0 (compatible; Net::Etcd)", .method = "POST"},
+        {ALLOWED, "any.example", .agent = "Mozilla/5.0 (Linux; en-US) PowerShell/7.4.0"},
+        {ALLOWED, "any.example", .agent = "node", .language = "*", .mode = "cors"},
+        {ALLOWED, "any.example", "http://any.example", "node", "*", "cors", .method = "POST"},
+        {ALLOWED, "any.example", PAGE, .method = "POST"},
+        {ALLOWED, "any.example", .origin = "http://any.example"},
+        {0}};
+    expect_rows(&(struct http1_pages){0}, false, ROWS);
 }
 
 int main(void)
@@ -101,6 +129,8 @@ int main(void)
         cmocka_unit_test(a_foreign_origin_is_refused_with_and_without_tls),
         cmocka_unit_test(listed_origins_are_allowed),
         cmocka_unit_test(only_browsers_need_a_known_name_and_only_without_tls),
+        cmocka_unit_test(no_header_that_a_page_can_set_hides_its_browser),
+        cmocka_unit_test(programs_that_resemble_a_browser_may_use_any_name),
     };
     return cmocka_run_group_tests_name("browser", tests, NULL, NULL);
 }

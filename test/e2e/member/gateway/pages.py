@@ -14,7 +14,8 @@ from corrections import corrects, judge
 from harness import DEADLINE_S, Member, Skip, expect, expect_in, until
 from web import add_cases, b64, call, put, raw, send
 
-BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/128.0"}
+BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/128.0",
+           "Accept-Language": "en"}
 EVIL = {"Origin": "http://evil.example"}
 DELETE = {"key": b64("k")}
 # It reports what it could read. A response to a request with `no-cors` is opaque, but the request
@@ -86,7 +87,10 @@ def a_browser_must_use_a_known_name(folder):
     expect(m.http("/raft", method="POST", port=m.peer_port, headers=rebound)[0], 403)
     for path in ("/health", "/livez", "/readyz", "/metrics"):
         expect(m.http(path, headers={**rebound, **EVIL})[0], 200, path)
-    for headers in ({**BROWSER, "Host": "etcd.example"}, {"Host": "evil.example"}):
+    disguised = {"Host": "evil.example", "User-Agent": "curl/8", "Accept-Language": ""}
+    expect(m.http("/debug/vars", headers=disguised)[0], 421)
+    for headers in ({**BROWSER, "Host": "etcd.example", "Origin": "http://etcd.example"},
+                    {"Host": "evil.example", "User-Agent": "Mozilla/5.0 (compatible)"}):
         expect(try_to_delete(m, headers)[0], 200, headers)
 
 
