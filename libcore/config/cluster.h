@@ -34,9 +34,10 @@ const struct member *config_cluster_named(const struct config_cluster *c, struct
 int config_cluster_check_urls(const struct member *m, const struct bytes *urls, size_t count,
                               struct errmsg *em);
 
-/* Returns whether config_cluster_check_urls() may have to look up a name. */
-bool config_cluster_urls_need_lookup(const struct member *m, const struct bytes *urls,
-                                     size_t count);
+/* The same without DNS. Errors: E_CONFIG no lookup can make them equal; E_AGAIN only a lookup can
+ * tell, and `em` is not set. */
+int config_cluster_check_urls_offline(const struct member *m, const struct bytes *urls,
+                                      size_t count, struct errmsg *em);
 
 /* The wait for a name that is about to appear, as a pod's does. Starts zeroed but for `log`. */
 struct config_name_wait {

@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "base/text.h"
 #include "base/url.h"
+#include "config/cluster.h"
 #include "config/compaction.h"
 #include "config/size.h"
 #include "maintenance/quota.h"
@@ -396,6 +397,28 @@ static int warn_deprecated(struct config *c)
     return rc;
 }
 
+/* The member's entry in --initial-cluster has to equal these URLs, so it is their default. An invalid
+ * value is left to the start, which needs it only while the member has no data. */
+static int default_peer_urls(struct config *c)
+{
+    struct config_cluster all;
+    struct errmsg ignored = {""};
+    if (is_set(c, CONFIG_initial_advertise_peer_urls) || !is_set(c, CONFIG_initial_cluster))
+        return 0;
+    const int rc = config_cluster_parse(c->initial_cluster, "", &c->arena, &all, &ignored);
+    if (rc < 0) return rc == E_NOMEM ? rc : 0;
+    const struct member *own = config_cluster_named(&all, bytes_str(c->name));
+    if (own == NULL || config_cluster_check_new(&all, &ignored) < 0) return 0;
+    const char **items = arena_new(&c->arena, own->peer_url_count * sizeof *items);
+    if (items == NULL) return E_NOMEM;
+    for (size_t i = 0; i < own->peer_url_count; i++) {
+        items[i] = (const char *)arena_copy(&c->arena, own->peer_urls[i]).data;
+        if (items[i] == NULL) return E_NOMEM;
+    }
+    c->initial_advertise_peer_urls = (struct config_list){items, own->peer_url_count};
+    return 0;
+}
+
 /* With only --name given, the member stands in its own cluster under that name. */
 static int default_cluster(struct config *c)
 {
@@ -473,6 +496,7 @@ int config__check(struct config *c, struct errmsg *em)
     if (rc == 0) rc = warn_compaction(c);
     if (rc == 0) rc = warn_sizes(c);
     if (rc == 0) rc = warn_deprecated(c);
+    if (rc == 0) rc = default_peer_urls(c);
     if (rc == 0) rc = default_cluster(c);
     return rc == 0 ? default_data_dir(c) : rc;
 }

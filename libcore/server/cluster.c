@@ -20,14 +20,15 @@ static int check_own(const struct server *s, const struct member *own, struct ar
     if (urls == NULL) return E_NOMEM;
     for (size_t i = 0; i < mine->count; i++)
         urls[i] = bytes_str(mine->items[i]);
-    if (s->checking && config_cluster_urls_need_lookup(own, urls, mine->count)) {
+    struct errmsg why = {""};
+    const int rc = s->checking ? config_cluster_check_urls_offline(own, urls, mine->count, &why)
+                               : config_cluster_await_urls(own, urls, mine->count, s->log, &why);
+    if (s->checking && rc == E_AGAIN) {
         LOG(s->log, LOG_WARN,
             "--initial-cluster and --initial-advertise-peer-urls give this member different URLs; "
             "the start fails unless they resolve to the same addresses, which was not checked");
         return 0;
     }
-    struct errmsg why = {""};
-    int rc = config_cluster_await_urls(own, urls, mine->count, s->log, &why);
     if (rc == 0) return 0;
     if (rc == E_AGAIN) {
         errmsg_set(em, "%s", why.text);

@@ -85,6 +85,31 @@ static void flags_take_all_forms(void **state)
     config_deinit(&o.c);
 }
 
+static void expect_peer_urls(const char *const *flags, const char *const *urls)
+{
+    struct outcome o;
+    size_t count = 0;
+    parse(&o, flags, NO_WORDS);
+    assert_int_equal(o.rc, 0);
+    for (; urls[count] != NULL; count++) {
+        assert_true(count < o.c.initial_advertise_peer_urls.count);
+        assert_string_equal(o.c.initial_advertise_peer_urls.items[count], urls[count]);
+    }
+    assert_int_equal(o.c.initial_advertise_peer_urls.count, count);
+    config_deinit(&o.c);
+}
+
+static void unset_peer_urls_come_from_the_initial_cluster(void **state)
+{
+    const char *const cluster = "--initial-cluster=a=https://z:1,b=http://b:1,a=http://a:1";
+    const char *const *usual = WORDS("http://localhost:2380");
+    expect_peer_urls(WORDS("--name=a", cluster), WORDS("http://a:1", "https://z:1"));
+    expect_peer_urls(WORDS("--name=a", cluster, "--initial-advertise-peer-urls=http://x:1"),
+                     WORDS("http://x:1"));
+    expect_peer_urls(WORDS("--name=c", cluster), usual);
+    expect_peer_urls(WORDS("--name=a", "--initial-cluster=a=outdated"), usual);
+}
+
 static void sizes_take_units(void **state)
 {
     struct outcome o;
@@ -519,6 +544,7 @@ int main(void)
         cmocka_unit_test(defaults_are_upstreams),
         cmocka_unit_test(flags_take_all_forms),
         cmocka_unit_test(bad_flags_get_gos_words),
+        cmocka_unit_test(unset_peer_urls_come_from_the_initial_cluster),
         cmocka_unit_test(sizes_take_units),
         cmocka_unit_test(the_help_names_every_gate),
         cmocka_unit_test(a_variable_sets_what_no_flag_sets),

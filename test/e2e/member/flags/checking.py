@@ -93,6 +93,7 @@ def table(folder):
         ("--initial-cluster-state=existing", "--initial-cluster names no other member"),
         (f"--initial-cluster=other={peer}", "couldn't find local name"),
         (f"--initial-cluster=default={peer}", "but missing from"),
+        ("--initial-cluster=default=http://localhost:1", "but missing from"),
         ("--initial-cluster=default", "for flag -initial-cluster"),
         (f"--listen-metrics-urls=http://{HERE}:65536", "65536"),
         (f"--listen-metrics-urls={peer} --listen-client-http-urls={peer}", peer[len("http://"):]),
@@ -139,6 +140,17 @@ def agrees_on_a_member_that_has_run(folder, program=None):
     expect_agreement(member, "there is no WAL in")
     member.flags = (wal, stale)
     expect_agreement(member, None)
+
+
+def agrees_on_an_unset_peer_url(folder: str) -> None:
+    """As in Karmada's manifests, only --initial-cluster has the URL, whose host is a name."""
+    member = Member(folder)
+    url = f"http://localhost:{member.peer_port}"
+    words = member.command()
+    at = words.index("--initial-advertise-peer-urls")
+    member.command = lambda: [*words[:at], *words[at + 2:], f"--initial-cluster=default={url}"]
+    expect("different URLs" in expect_agreement(member, None), False)
+    expect_in(url, member.start().ctl("member", "list"))
 
 
 def agrees_on_permissions(folder):
@@ -253,7 +265,8 @@ def lists_what_differs(folder):
              ["warning: --experimental-max-learners is deprecated"]),
             ([f"--peer-cert-file={old.cert}", f"--peer-key-file={old.key}"], {},
              ["warning: scheme is http", "warning: certificate has expired"]),
-            (["--initial-cluster=default=http://user.invalid:1"], {},
+            (["--initial-cluster=default=http://user.invalid:1",
+              "--initial-advertise-peer-urls=http://other.invalid:1"], {},
              ["warning: --initial-cluster and --initial-advertise-peer-urls"]),
             ([f"--config-file={file}"], {},
              [f'warning: {file}:2: unknown key "nmae"', "differs: --raft-read-timeout: takes",
@@ -266,6 +279,7 @@ def lists_what_differs(folder):
 def add(tap):
     for name, case in (("agrees with a start on good and bad settings", agrees_with_a_start),
                        ("agrees on a member that has run", agrees_on_a_member_that_has_run),
+                       ("agrees on an unset peer URL", agrees_on_an_unset_peer_url),
                        ("agrees on permissions", agrees_on_permissions),
                        ("binds, sends, locks and writes nothing", leaves_no_trace),
                        ("never starts a member", never_starts),
