@@ -27,7 +27,9 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
      "voters",
      NULL},
     {"initial-cluster-token", CLI_STRING, 0, AT(token), "etcd-cluster",
-     "token that makes the new cluster's IDs unique", NULL},
+     "token that makes the new cluster's IDs unique; if one run makes the whole cluster without a "
+     "number in --bump-revision, the default is a new one",
+     NULL},
     {"initial-advertise-peer-urls", CLI_LIST, 0, AT(peer_urls), "http://localhost:2380",
      "this member's peer URLs", NULL},
     {"name", CLI_STRING, 0, AT(name), "default", "this member's name", NULL},
@@ -36,7 +38,8 @@ const struct cli_flag utl_restore_rows[UTL_RESTORE_ROWS] = {
     {"initial-memory-map-size", CLI_INT, 0, AT(map_bytes), "10737418240",
      "accepted for compatibility and ignored", NULL},
     {"bump-revision", CLI_STRING, 0, AT(bump_revision), NULL,
-     "raise the revision: auto, or a number to add to it; 0 keeps the revisions and their history",
+     "number to add to the revision, in place of the automatic raise (auto); 0 keeps the revisions "
+     "and their history",
      "auto"},
     {"mark-compacted", CLI_BOOL, 0, AT(mark_compacted), NULL,
      "mark all earlier revisions as compacted; required if --bump-revision is a number", NULL},
@@ -215,13 +218,38 @@ static int target_all(struct job *j)
     return 0;
 }
 
+/* With --bump-revision auto, any members that the run does not write copy their data from it. */
+static bool makes_whole_cluster(const struct job *j)
+{
+    return j->v.all || is_auto(&j->v) || j->cluster.count == 1;
+}
+
+/* Returns whether the run chooses the revision and the token. Separate runs for each member could
+ * agree on neither, with each other or with upstream's tool. --mark-compacted=false asks for the
+ * history, as --bump-revision 0 does. */
+static bool begins_new_history(const struct job *j)
+{
+    return is_auto(&j->v) ||
+           (makes_whole_cluster(j) && !given(j, "bump-revision") && !given(j, "mark-compacted"));
+}
+
+/* The IDs depend on the token, and the choice of the token on the number of members. */
+static int parse_cluster(struct job *j, struct errmsg *em)
+{
+    const char *text = cli_text(j->v.initial_cluster);
+    const int rc = config_cluster_parse(text, cli_text(j->v.token), &j->u->arena, &j->cluster, em);
+    if (rc < 0 || given(j, "initial-cluster-token") || !begins_new_history(j)) return rc;
+    j->v.token = restore_auto_token(j->u);
+    if (j->v.token.data == NULL) return E_NOMEM;
+    return config_cluster_parse(text, cli_text(j->v.token), &j->u->arena, &j->cluster, em);
+}
+
 /* Sets the cluster, and the members that this run writes, from --initial-cluster. */
 static int choose_members(struct job *j, struct errmsg *em)
 {
     struct utl_restore_values *v = &j->v;
     const struct config_cluster *c = &j->cluster;
-    int rc = config_cluster_parse(cli_text(v->initial_cluster), cli_text(v->token), &j->u->arena,
-                                  &j->cluster, em);
+    int rc = parse_cluster(j, em);
     if (rc == 0) rc = config_cluster_check_new(c, em);
     if (rc < 0) return rc;
     j->plan = (struct offline_restore_plan){.cluster = c, .members = c->members};
@@ -240,21 +268,13 @@ static int choose_members(struct job *j, struct errmsg *em)
     return 0;
 }
 
-/* Separate runs for each member could not agree on a revision, neither with each other nor with
- * upstream's tool. --mark-compacted=false asks for the history, as --bump-revision 0 does. */
-static bool raises_by_default(const struct job *j)
-{
-    return !given(j, "bump-revision") && !given(j, "mark-compacted") &&
-           (j->v.all || j->cluster.count == 1);
-}
-
 static int choose_revision(struct job *j, const struct offline_restore_content *content,
                            struct errmsg *em)
 {
     int rc = 0;
     j->revision = j->saved_revision = content->revision;
     j->plan.bump_revision = (uint64_t)j->bump;
-    if (is_auto(&j->v) || raises_by_default(j)) {
+    if (begins_new_history(j)) {
         rc = restore_auto_revision(&j->source, content->revision, &j->revision, em);
         if (rc < 0 && !is_auto(&j->v))
             rc = restore_next_revision(&j->source, content->revision, &j->revision, em);
@@ -271,11 +291,7 @@ static int choose_revision(struct job *j, const struct offline_restore_content *
 static int choose_by_flags(struct job *j, struct errmsg *em)
 {
     struct utl_restore_values *v = &j->v;
-    j->takes_members = is_auto(v) && !given(j, "initial-cluster");
-    if (is_auto(v) && !given(j, "initial-cluster-token")) {
-        v->token = restore_auto_token(j->u);
-        if (v->token.data == NULL) return E_NOMEM;
-    }
+    j->takes_members = (v->all || is_auto(v)) && !given(j, "initial-cluster");
     int rc = v->all ? 0 : target_one(j);
     if (rc == 0) rc = url_list_clean(&j->u->arena, v->peer_urls.items, v->peer_urls.count, em);
     return rc < 0 || j->takes_members ? rc : choose_members(j, em);
@@ -401,12 +417,12 @@ static void summarize(const struct job *j)
                        cli_text(j->v.initial_cluster));
 }
 
-/* A number that `snapshot install` suggests stands in for "auto", and is ahead of the clock. Other
- * numeric restores leave only the members in the output directory, where scripts list them. */
+/* A number that `snapshot install` suggests stands in for the default, and is ahead of the clock.
+ * Other numeric restores leave only the members in the output directory. */
 static bool needs_receipt(const struct job *j)
 {
     const bool is_ahead = j->bump / BACKUP_REVISIONS_PER_MS >= backup_time_now_ms();
-    return j->v.all && !j->v.dry_run && (is_auto(&j->v) || is_ahead);
+    return j->v.all && !j->v.dry_run && (begins_new_history(j) || is_ahead);
 }
 
 static int conclude(const struct job *j, struct errmsg *em)
@@ -419,7 +435,7 @@ static int conclude(const struct job *j, struct errmsg *em)
         if (rc < 0) return rc;
     }
     if (j->source.by_time) restore_time_report(&j->source, j->replay.index);
-    if (raises_by_default(j) && !v->dry_run) {
+    if (begins_new_history(j) && !v->dry_run) {
         LOG(utl_log(u), LOG_INFO,
             "raised the revision and marked it compacted; --bump-revision 0 keeps the history",
             LOGF_INT("snapshot-revision", j->saved_revision), LOGF_INT("revision", j->revision));

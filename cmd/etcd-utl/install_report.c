@@ -93,13 +93,13 @@ static void warn_of_falling_revision(const struct install_report *r)
         cli_put(out, "restart all clients once the members serve\n");
         return;
     }
-    cli_put(out, "to avoid that, restore all members again with ");
+    cli_put(out, "to avoid that, restore all members again ");
     if (before / BACKUP_REVISIONS_PER_MS < backup_time_now_ms()) {
-        cli_put(out, "--bump-revision auto\n");
+        cli_put(out, "with --all, and without --bump-revision\n");
         return;
     }
     cli_printf(out,
-               "these flags in place of --bump-revision auto:\n  --bump-revision %" PRIu64
+               "with these flags:\n  --bump-revision %" PRIu64
                " --mark-compacted --initial-cluster-token after-%" PRIx64 " --initial-cluster ",
                (uint64_t)before + BACKUP_REVISION_MARGIN, r->done->cluster_id);
     put_initial_cluster(r);

@@ -1,4 +1,4 @@
-/* The defaults of --bump-revision auto; see restore_auto.h and doc/decisions/restore.md. */
+/* What a restore chooses for a new history; see restore_auto.h and doc/decisions/restore.md. */
 #include "restore_auto.h"
 
 #include <inttypes.h>
@@ -137,6 +137,10 @@ int restore_next_revision(const struct restore_source *s, int64_t latest, int64_
     }
     *out = next.revision;
     em->text[0] = '\0';
+    cli_printf(&s->u->err,
+               "warning: the new revision cannot follow the clock (%s), so it is only above a "
+               "backup's %" PRId64 "; check the clock\n",
+               backup_time_text(backup_time_now_ms()).text, highest);
     return 0;
 }
 
@@ -146,7 +150,8 @@ void restore_warn_of_low_revision(const struct restore_source *s, int64_t revisi
     if (revision >= highest) return;
     cli_printf(&s->u->err,
                "warning: the new revision %" PRId64 " is below another backup's %" PRId64
-               ", so watchers may miss events; use --bump-revision auto\n",
+               ", so watchers may miss events; restore all members in one run, without "
+               "--bump-revision\n",
                revision, highest);
 }
 

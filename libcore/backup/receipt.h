@@ -1,4 +1,4 @@
-/* What a restore with --bump-revision auto records about the cluster that it has prepared, so that
+/* What a restore with --all records about the cluster that it has prepared, so that
  * the result can be confirmed. Format: doc/formats/backup.md. Any thread. */
 #ifndef BACKUP_RECEIPT_H
 #define BACKUP_RECEIPT_H

@@ -102,7 +102,7 @@ static int check_pair(const struct installation *in, struct errmsg *em)
     errmsg_set(em,
                "the member in %s has already run on this restore, or under its cluster ID %" PRIx64
                ", and would lose writes that it has acknowledged; start it as it is, or restore "
-               "all members again with --bump-revision auto; "
+               "all members again, without --bump-revision and --initial-cluster-token; "
                "see \"Restoring a cluster\" in backup.md",
                root, in->new.ids.cluster_id);
     return E_CONFIG;
@@ -120,7 +120,7 @@ static int check_set_aside(const struct installation *in, struct errmsg *em)
         errmsg_set(em,
                    "the member in %s has already run on this restore, and would lose writes that "
                    "it has acknowledged; bring those files back with --undo %u, or restore all "
-                   "members again with --bump-revision auto",
+                   "members again, without --bump-revision and --initial-cluster-token",
                    s->paths.root, n);
         return E_CONFIG;
     }

@@ -170,7 +170,7 @@ def restore_prints_long_flags_whole(folder):
     cluster = ",".join(f"{c * 200}=http://127.0.0.1:{i + 1}" for i, c in enumerate("abc"))
     flags = ("--all", "--dry-run", f"--output-dir={folder}/out", f"--initial-cluster={cluster}")
     out = succeeds(run("etcd-utl", "snapshot", "restore", snapshot, *flags)).decode()
-    expect(out.count(f"--initial-cluster={cluster} --initial-cluster-token=etcd-cluster\n"), 3)
+    expect(out.count(f"--initial-cluster={cluster} --initial-cluster-token=restored-"), 3)
 
 
 def pprof_points_to_perf(folder):

@@ -86,7 +86,7 @@ class Disaster:
             self.out = tempfile.mkdtemp(dir=self.folder)
         members = [f"--initial-cluster={self.cluster.initial_cluster()}"] * self.names_members
         log = run("etcd-utl", "snapshot", "restore", file or self.file, "--all", "--output-dir",
-                  self.out, "--bump-revision=auto", *members, status=status).stderr
+                  self.out, *members, status=status).stderr
         if status == 0:
             self.voters = re.search(r"^Voters: +\d+, (.*)", log, re.M)[1]
 

@@ -1,4 +1,4 @@
-"""`snapshot restore --bump-revision auto`, `snapshot install` and `snapshot confirm`."""
+"""`snapshot restore --all`, `snapshot install` and `snapshot confirm`."""
 import glob
 import json
 import os
@@ -23,8 +23,8 @@ AT_ONCE = "--timeout=1ms"
 
 def prepare(source, out, *flags, **options):
     """Restores all members into `out`; returns the finished process."""
-    return run("etcd-utl", "snapshot", "restore", source, "--all", "--output-dir", out,
-               "--bump-revision=auto", *flags, **options)
+    return run("etcd-utl", "snapshot", "restore", source, "--all", "--output-dir", out, *flags,
+               **options)
 
 
 def receipt(out):
@@ -149,7 +149,11 @@ def the_revision_never_falls(folder):
     expect_in("ahead of the clock", log)
     expect(receipt(f"{folder}/out")["revision"], manifests(backups)[-1]["revision"] + 10**9)
     Path(f"{folder}/offset").write_text(str(10**14 // 30 - real_ms()))
-    expect_in("below 10^14", prepare(early, f"{folder}/late", env=machine(folder), status=1).stderr)
+    late = (early, f"{folder}/late")
+    expect_in("below 10^14",
+              prepare(*late, "--bump-revision=auto", env=machine(folder), status=1).stderr)
+    expect_in("cannot follow the clock", prepare(*late, env=machine(folder)).stderr)
+    expect(receipt(f"{folder}/late")["revision"], receipt(f"{folder}/out")["revision"])
     refused(1, 'invalid argument "soon"', "etcd-utl", "snapshot", "restore", early,
             "--bump-revision=soon")
 

@@ -126,7 +126,7 @@ def a_resumed_watch_fails_after_a_default_restore(folder):
     expect_in("--bump-revision 0 keeps the history", done.stderr)
     watch = server.start().ctl("watch", "lost", f"--rev={seen + 1}", check=False)
     expect_in("required revision has been compacted", watch.stderr)
-    expect(post(server, "/v3/maintenance/status", "{}")["header"]["member_id"], member_id)
+    expect(post(server, "/v3/maintenance/status", "{}")["header"]["member_id"] != member_id, True)
 
 
 def only_a_run_for_the_whole_cluster_raises_the_revision(folder):
@@ -142,14 +142,35 @@ def only_a_run_for_the_whole_cluster_raises_the_revision(folder):
     expect(revision(source, f"{folder}/1", one, f"{folder}/1", two), kept)
     expect(revision(source, f"{folder}/2/b", "--all", f"--output-dir={folder}/2", two) > 10**13,
            True)
-    expect(sorted(path.name for path in Path(folder, "2").iterdir()), ["b", "default"])
+    expect(sorted(path.name for path in Path(folder, "2").iterdir()),
+           ["b", "default", "restore.json"])
     huge = revision(source, f"{folder}/3", one, f"{folder}/3", f"--bump-revision={2**60}",
                     "--mark-compacted")
     expect(revision(f"{folder}/3", f"{folder}/4", one, f"{folder}/4"), huge + 10**9)
 
 
+def only_a_new_history_takes_a_new_token(folder):
+    def cluster_id(*flags):
+        shutil.rmtree(f"{folder}/new", ignore_errors=True)
+        log = run("etcd-utl", "snapshot", "restore", f"{folder}/backups", *flags).stderr
+        return re.search(r'"cluster-id": "(\w+)"', log)[1]
+
+    saved_and_stopped(folder)
+    one, every = [f"--data-dir={folder}/new"], ["--all", f"--output-dir={folder}/new"]
+    two = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
+    old_token = "--initial-cluster-token=etcd-cluster"
+    for flags in (one, every, [*every, two]):
+        ids = {cluster_id(*flags), cluster_id(*flags), cluster_id(*flags, old_token)}
+        expect(len(ids), 3, flags)
+    for flags in ([*one, two], [*one, "--bump-revision=0"], [*one, "--mark-compacted=false"],
+                  [*every, "--bump-revision=9", "--mark-compacted"]):
+        expect(cluster_id(*flags), cluster_id(*flags, old_token), flags)
+    expect(cluster_id(*one, old_token), "cdf818194e3a8c32", "upstream's default cluster")
+
+
 def add(tap):
     add_cases(tap, "revisions", [comparisons_from_lua_hold, a_revision_of_16_digits_does_not_fall,
                                  a_resumed_watch_fails_after_a_default_restore,
-                                 only_a_run_for_the_whole_cluster_raises_the_revision],
+                                 only_a_run_for_the_whole_cluster_raises_the_revision,
+                                 only_a_new_history_takes_a_new_token],
               [only_upstreams_ids_are_rounded])

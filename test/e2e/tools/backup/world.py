@@ -373,7 +373,7 @@ class World:
         """Takes the first steps of the manual; the docs suite runs its very commands."""
         out = tempfile.mkdtemp(dir=self.folder)
         run("etcd-utl", "snapshot", "restore", f"{self.offsite}/{self._earliest().file}", "--all",
-            "--output-dir", out, "--bump-revision=auto",
+            "--output-dir", out,
             *["--to-storage=bbolt"] * self.is_upstream,
             *[f"--initial-cluster={self.cluster.initial_cluster()}"] * ("disaster" in self.mishaps))
         for server in self.cluster.members:
