@@ -266,7 +266,7 @@ static int verify(struct verifier *v, struct bytes file, struct errmsg *em)
         wal_fs_parent(path, &parent, NULL) == 0)
         count = verify_backups(v, parent.text, slash == NULL ? path : slash + 1, em);
     if (count != 0) return count < 0 ? count : 0;
-    offline_warn_of_wal(&v->t->tool.opts, path, false);
+    offline_warn_of_wal(&v->t->tool.opts, path);
     return verify_file(v, cli_text(file), path);
 }
 

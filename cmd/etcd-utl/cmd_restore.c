@@ -297,11 +297,29 @@ static int choose_by_flags(struct job *j, struct errmsg *em)
     return rc < 0 || j->takes_members ? rc : choose_members(j, em);
 }
 
+/* The other runs have a copy of the file, or another member's store, and so lack those writes. */
+static int check_later_writes(const struct job *j, const struct offline_restore_content *content,
+                              struct errmsg *em)
+{
+    if (!content->has_later_writes) return 0;
+    if (makes_whole_cluster(j)) {
+        LOG(utl_log(j->u), LOG_INFO, "applied the later writes of the WAL beside the store",
+            LOGF_STR("path", j->input.snapshot), LOGF_INT("revision", content->revision));
+        return 0;
+    }
+    errmsg_set(em,
+               "%s lacks the last writes of its member's WAL; restore all members in one run with "
+               "--all, or restore each from a file of `etcd-utl snapshot save FILE --data-dir "
+               "DIR`; to drop those writes, restore each from a copy of the store",
+               j->input.snapshot);
+    return E_INVAL;
+}
+
 static int choose_by_content(struct job *j, const struct offline_restore_content *content,
                              struct errmsg *em)
 {
-    int rc = 0;
-    if (j->takes_members) {
+    int rc = check_later_writes(j, content, em);
+    if (rc == 0 && j->takes_members) {
         rc = restore_auto_members(j->u, content->members, &j->v.initial_cluster, em);
         if (rc == 0) rc = choose_members(j, em);
     }

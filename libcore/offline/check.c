@@ -125,7 +125,7 @@ static int check_file(struct offline__check *c, struct errmsg *em)
     c->checks_version = true;
     int rc = offline_check_no_wal_dir(c->c->path, c->c->wal_dir, em);
     if (rc == 0) rc = offline__check_db(c, c->c->path, em);
-    if (rc == 0) offline_warn_of_wal(&o, c->c->path, false);
+    if (rc == 0) offline_warn_of_wal(&o, c->c->path);
     return rc;
 }
 

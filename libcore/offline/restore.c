@@ -164,6 +164,8 @@ struct offline_restore {
     struct hashing hash;
     struct offline_db *db;
     int64_t latest;             /* the revision of the last row of `db` */
+    bool knows_members;         /* the rows of members in `db` can be trusted */
+    bool has_later_writes;      /* as in the content */
     struct storage_state state; /* of `db`, with `wants_members` */
 };
 
@@ -329,7 +331,7 @@ static int note_latest(void *arg, enum table t, struct bytes key, struct bytes v
     return 0;
 }
 
-static int scan(struct offline_db *db, int64_t *latest, struct errmsg *em)
+int offline__scan_latest(struct offline_db *db, int64_t *latest, struct errmsg *em)
 {
     const struct convert_scan s = {
         .row = note_latest, .arg = latest, .for_copy = true, .tables = 1U << TABLE_KEY};
@@ -373,7 +375,7 @@ static int find_latest(struct offline_restore *r, struct errmsg *em)
     const bool copies = offline_db_info(r->db)->kind == OFFLINE_BBOLT && !r->mode.to_bbolt &&
                         !r->mode.dry_run && r->source.replay == NULL;
     if (copies && offline__seek_latest(offline_db_face(r->db), &r->latest) == 0) return 0;
-    return scan(r->db, &r->latest, em);
+    return offline__scan_latest(r->db, &r->latest, em);
 }
 
 static int bump_fits(const struct offline_restore_plan *r, int64_t latest, struct errmsg *em)
@@ -425,8 +427,6 @@ static void warn_of_result(const struct offline_restore *r)
     struct errmsg ignored = {""};
     if (o.warn == NULL) return;
     warn_of_alarms(&o, r->db);
-    if (!r->source.is_member && r->source.replay == NULL && !offline_db_info(r->db)->has_trailer)
-        offline_warn_of_wal(&o, r->source.snapshot, true);
     if (r->mode.to_bbolt)
         (void)convert_count_unportable_users(offline_db_source(r->db), warn_of_password, &o,
                                              &ignored);
@@ -451,7 +451,8 @@ static int restore_from(struct offline_restore *r, const struct offline_restore_
     struct offline__restore_rows rows;
     int rc = bump_fits(plan, r->latest, em);
     if (rc == 0) rc = plan_rows(plan, r->db, r->latest, &r->arena, &rows, em);
-    if (rc == E_CORRUPT) (void)scan(r->db, &r->latest, em); /* a cursor does not name the page */
+    if (rc == E_CORRUPT)
+        (void)offline__scan_latest(r->db, &r->latest, em); /* a cursor does not name the page */
     if (rc < 0 || r->mode.dry_run) return rc;
     const struct config_cluster *c = plan->cluster;
     struct convert_copy copy = {.from = offline_db_source(r->db),
@@ -463,6 +464,21 @@ static int restore_from(struct offline_restore *r, const struct offline_restore_
                                 .overlay_count = rows.count,
                                 .intent = {c->count, c->members, c->count}};
     return make_all(r, plan, &copy, em);
+}
+
+/* A file with a SHA-256 is a snapshot, wherever it lies. */
+static int apply_own_wal(struct offline_restore *r, struct errmsg *em)
+{
+    char root[DATADIR_PATH_BYTES_MAX];
+    if (offline_db_info(r->db)->has_trailer ||
+        !offline_dir_of(r->opts->disk, offline_db_info(r->db)->path, root))
+        return 0;
+    struct offline__own_store s = {.db = r->db};
+    const int rc = offline__restore_own_wal(root, &s, em);
+    r->db = s.db;
+    r->knows_members = s.knows_members;
+    r->has_later_writes = s.has_later_writes;
+    return rc;
 }
 
 /* Opens the snapshot, through a temporary copy if it is compressed, starts its hash, and finds
@@ -483,6 +499,7 @@ static int look_into(struct offline_restore *r, struct errmsg *em)
     r->hash.path = plain.snapshot;
     hash_begin(&r->hash);
     rc = offline_db_open_as(r->opts, plain.snapshot, plain.name, &r->db, em);
+    if (rc == 0 && s->replay == NULL) rc = apply_own_wal(r, em);
     if (rc == 0) rc = find_latest(r, em);
     /* A replay takes long, and prints what it finds. */
     return s->replay != NULL ? hash_end(&r->hash, rc, em) : rc;
@@ -533,13 +550,12 @@ static int check_old_members(const struct offline_opts *o, struct offline_db *db
 static int open_source(struct offline_restore *r, struct errmsg *em)
 {
     const struct offline_restore_source *s = &r->source;
-    bool knows_members = false;
     int rc = s->is_member ? offline_db_open_member(r->opts, s->snapshot, s->replay == NULL, &r->db,
-                                                   &knows_members, em)
+                                                   &r->knows_members, em)
                           : look_into(r, em);
     if (rc == 0 && s->is_member) rc = find_latest(r, em);
     /* A replay may raise the version, but corrects no row. */
-    const bool is_old = rc == 0 && s->wants_members && !knows_members &&
+    const bool is_old = rc == 0 && s->wants_members && !r->knows_members &&
                         members_match(r->db, is_of_old_etcd);
     if (rc == 0 && s->replay != NULL)
         rc = offline__restore_replay(s->replay, &r->db, &r->latest, em);
@@ -606,7 +622,8 @@ int offline_restore_read(struct offline_restore *r, const struct offline_restore
     (void)offline__marks_read(r->db, &marks, &ignored); /* the copy reports any damage */
     *out = (struct offline_restore_content){.last_row = r->latest,
                                             .revision = offline__revision(&marks, r->latest),
-                                            .members = r->state.members};
+                                            .members = r->state.members,
+                                            .has_later_writes = r->has_later_writes};
     return 0;
 }
 

@@ -28,6 +28,7 @@ struct offline_restore_replay {
     uint64_t to_index;
     bool or_less;       /* with `to_index`: the committed entries may end before it */
     bool wants_end;     /* `to_index` is only the last that is known, so a later gap is an error */
+    bool ends_at_gap;   /* without a target: a gap ends the replay, and is not an error */
     bool refuses_doubt; /* entries that suggest another history are an error, not a warning */
     /* Filled by offline_restore_read(): */
     bool doubted; /* it has failed with E_INVAL for that reason */
@@ -64,6 +65,8 @@ struct offline_restore_content {
     int64_t last_row; /* its revision, to which the bump is added, as upstream does */
     int64_t revision; /* that clients have seen; higher if a compaction has removed the last rows */
     const struct membership *members;
+    bool
+        has_later_writes; /* from the WAL beside a member's store, which a copy of that file lacks */
 };
 
 /* The new cluster. */
@@ -84,7 +87,8 @@ int offline_restore_new(const struct offline_opts *o, struct offline_restore_mod
 int offline_restore_mark(struct offline_restore *r, const struct offline_restore_target *t,
                          size_t count, struct errmsg *em);
 
-/* Opens the source, and applies any replay to a temporary copy.
+/* Opens the source, and applies any replay to a temporary copy. Without a replay, a member's own
+ * store gets the WAL that lies beside it.
  *
  * Owner:  borrows what `source` points to, and lends `out->members`, until offline_restore_end().
  * Errors: those of offline_db_open() and offline_db_scan(); E_SNAP_HASH the SHA-256 is missing;

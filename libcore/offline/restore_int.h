@@ -20,10 +20,25 @@ struct offline__restore_rows {
  * Errors: E_CORRUPT, of the store. */
 int offline__seek_latest(const struct backend *b, int64_t *latest);
 
+/* Validates the store, and sets `*latest` in the same way. Errors: those of offline_db_scan(). */
+int offline__scan_latest(struct offline_db *db, int64_t *latest, struct errmsg *em);
+
 /* Replaces `*db`, the verified snapshot, by a temporary store with `replay` applied, and `*latest`
  * by its revision (replay/point_in_time.c). On an error both are unchanged. */
 int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
                             int64_t *latest, struct errmsg *em);
+
+/* A member's store that was named as a file. */
+struct offline__own_store {
+    struct offline_db *db; /* the caller closes it, also after an error */
+    bool has_later_writes; /* `db` now has writes that the file lacks */
+    bool knows_members;    /* its rows of members can be trusted */
+};
+
+/* Replaces `s->db`, the store of the data directory `root`, by one with the committed entries of
+ * that member's WAL (restore_wal.c). A WAL that is missing, damaged or of another store is only a
+ * warning. Errors: those of offline_dir_open() and offline_dir_catch_up(), and of reading. */
+int offline__restore_own_wal(const char *root, struct offline__own_store *s, struct errmsg *em);
 
 #define OFFLINE__FIRST_SEGMENT "0000000000000000-0000000000000000.wal"
 #define OFFLINE__WAL_RESTORING "wal.restore"

@@ -6,10 +6,11 @@
 #include "base/err.h"
 #include "offline/dir/backups.h"
 #include "offline/dir/dir.h"
+#include "offline/dir/dir_int.h"
 #include "offline/dir/paths.h"
 #include "v2/takeover.h"
 
-static void warn_of_rest(const struct offline_dir *d)
+void offline__dir_warn_of_rest(const struct offline_dir *d)
 {
     const size_t rest = offline_dir_requests_after(d, d->applied.index);
     if (!d->has_wal) {
@@ -36,7 +37,7 @@ static int catch_up(struct offline_dir *d, struct errmsg *em)
                                          .corrects = d->o->lists_members};
     static const struct convert_scan all = {.row = NULL};
     int rc = offline_dir_catch_up(d, how, em);
-    if (rc == 0) warn_of_rest(d);
+    if (rc == 0) offline__dir_warn_of_rest(d);
     if (rc == 0 || rc == E_INTR || rc == E_LOCKED) return rc;
     if (offline_db_info(d->store.db)->has_losses) {
         errmsg_set(em,
@@ -56,7 +57,7 @@ static int open_file(const struct offline_opts *o, const char *file, struct offl
 {
     int rc = o->store_only ? 0 : offline_check_no_wal_dir(file, o->wal_dir, em);
     if (rc == 0) rc = offline_db_open(o, file, out, em);
-    if (rc == 0 && !o->store_only) offline_warn_of_wal(o, file, false);
+    if (rc == 0 && !o->store_only) offline_warn_of_wal(o, file);
     return rc;
 }
 
@@ -98,7 +99,7 @@ static int catch_up_for_restore(struct offline_dir *d, bool needs_wal, struct er
             "or else with --store-only, and restore that file",
             em->text, d->paths.root);
     }
-    if (rc == 0 && d->has_wal) warn_of_rest(d);
+    if (rc == 0 && d->has_wal) offline__dir_warn_of_rest(d);
     return rc;
 }
 
@@ -119,18 +120,17 @@ int offline_db_open_member(const struct offline_opts *o, const char *root, bool 
 
 /* --- a member's store that is named as a file ------------------------------------------------- */
 
-static void compare_with_wal(const struct offline_dir *d, const char *file, bool expects_wal)
+static void compare_with_wal(const struct offline_dir *d, const char *file)
 {
     const bool lacks = d->work == OFFLINE_DIR_INSTALLING || offline_dir_requests_after(d, 0) > 0;
-    const bool may_lack = d->tail_error.rc < 0 || (expects_wal && !d->has_wal);
-    if (!lacks && !may_lack) return;
+    if (!lacks && d->tail_error.rc == 0) return;
     offline_dir_warn(d,
                      "%s %s the last writes of its member's WAL; to include them, name the "
                      "directory %s instead",
                      file, lacks ? "lacks" : "may lack", d->paths.root);
 }
 
-void offline_warn_of_wal(const struct offline_opts *o, const char *file, bool expects_wal)
+void offline_warn_of_wal(const struct offline_opts *o, const char *file)
 {
     const struct offline_opts plain = {
         .disk = o->disk, .alloc = o->alloc, .warn = o->warn, .warn_arg = o->warn_arg};
@@ -140,6 +140,6 @@ void offline_warn_of_wal(const struct offline_opts *o, const char *file, bool ex
     if (o->warn == NULL) return;
     if (!offline_dir_of(o->disk, file, root)) return;
     if (offline_dir_open(&d, &plain, root, o->wal_dir, OFFLINE_DIR_READ, &ignored) == 0)
-        compare_with_wal(&d, file, expects_wal);
+        compare_with_wal(&d, file);
     offline_dir_close(&d);
 }

@@ -30,7 +30,7 @@ int offline_db_open_member(const struct offline_opts *o, const char *root, bool 
                            struct offline_db **out, bool *knows_members, struct errmsg *em);
 
 /* If `file` is a member's store, tells `o->warn` that the member's WAL has later writes or cannot
- * be read, and names the directory. A WAL that is not found is reported only with `expects_wal`. */
-void offline_warn_of_wal(const struct offline_opts *o, const char *file, bool expects_wal);
+ * be read, and names the directory. */
+void offline_warn_of_wal(const struct offline_opts *o, const char *file);
 
 #endif

@@ -240,7 +240,7 @@ static int check_target(const struct recovery *c, struct errmsg *em)
     uint64_t wanted = by_index ? r->to_index : (uint64_t)r->to_revision;
     uint64_t reached = by_index ? c->done.index : (uint64_t)c->done.revision;
     if (r->wants_end && gap[0] != '\0') wanted = 0;
-    if (wanted == 0 ? gap[0] == '\0' : wanted == reached) return 0;
+    if (wanted == 0 ? gap[0] == '\0' || r->ends_at_gap : wanted == reached) return 0;
     if (r->or_less && reached < wanted && gap[0] == '\0') return 0;
     const char *cause = gap[0] != '\0' ? gap : "the committed entries end before it";
     if (wanted == 0) {

@@ -85,6 +85,21 @@ def status_checks_the_hash(folder: str) -> None:
     judge(tool("etcd-utl", "snapshot", "status", str(backup)).returncode, 1)
 
 
+@corrects("A restore of `member/snap/db`")
+def a_restored_store_has_the_writes_of_its_wal(folder: str) -> None:
+    m = Member(folder).start()
+    m.stop()
+    store = Path(m.data, "member/snap/db")
+    before_the_crash = store.read_bytes()
+    m.start().ctl("put", "k", "acknowledged")
+    m.kill()
+    store.write_bytes(before_the_crash)
+    m.data = f"{folder}/restored"
+    succeeds(tool("etcd-utl", "snapshot", "restore", str(store), "--skip-hash-check",
+                  f"--data-dir={m.data}"))
+    judge(m.start().ctl("get", "k"), "k\nacknowledged\n")
+
+
 @corrects("After a restore with default flags")
 def a_resumed_watch_notices_a_restore(folder: str) -> None:
     """The watcher had seen revision 4, which the restored member reaches again."""

@@ -8,10 +8,12 @@ from pathlib import Path
 from harness import expect, expect_in, tree
 from installing import INSTALL, keys, prepare
 from kit import add_cases, backup, flip, newest_file, restored
-from tool_runs import member, put, refused, run, segments
+from tool_runs import member, put, records, refused, run, segments
 
 HARMLESS = "warning: the data has a fault that does not prevent a start"
 RESTORE = ("etcd-utl", "snapshot", "restore")
+NO_HASH = "--skip-hash-check"
+TWO = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
 RECREATED = b"\n\x03key\x10\x04\x18\x04\x20\x01"  # created and modified at revision 4, version 1
 
 
@@ -90,14 +92,14 @@ def behind_its_wal(folder):
     earlier = store.read_bytes()
     put(server.start(), "key")
     server.stop()
-    expect("warning" in restored(folder, store, "--skip-hash-check")[1], False)
+    expect("warning" in restored(folder, store, NO_HASH)[1], False)
     expect(run("etcd-utl", "export", store).stderr, "")
     store.write_bytes(earlier)
     return server, store
 
 
 def a_members_store_lacks_its_wal(folder):
-    (server, store), flag = behind_its_wal(folder), "--skip-hash-check"
+    server, store = behind_its_wal(folder)
     warning = f"lacks the last writes of its member's WAL; .* name the directory {server.data} "
     for command in ("etcd-utl export {0}", "etcd-utl get {0} key", "etcd-utl hashkv {0}",
                     "etcd-utl snapshot status {0}", "etcd-utl du {0}", "etcd-utl diff {0} {0}",
@@ -107,15 +109,63 @@ def a_members_store_lacks_its_wal(folder):
         done = run(*command.format(store).split())
         assert re.search(warning, done.stdout + done.stderr), (command, done)
     expect(run("etcd-utl", "export", store, "--store-only").stderr, "")
-    found, log = restored(folder, store, flag)
-    expect((found, bool(re.search(warning, log))), ({}, True), log)
+
+
+def a_members_store_is_restored_with_its_wal(folder):
+    server, store = behind_its_wal(folder)
+    found, log = restored(folder, store, NO_HASH)
+    expect((found, "warning" in log), ({"key": "v"}, False), log)
+    run(*RESTORE, store, NO_HASH, "--all", f"--output-dir={folder}/all", TWO)
+    expect(run("etcd-utl", "get", f"{folder}/all/b", "key").stdout, "key\nv\n")
+    refused(1, "in one run with --all", *RESTORE, store, NO_HASH, TWO, f"--data-dir={folder}/one")
+    expect(os.path.exists(f"{folder}/one"), False)
+    expect(restored(folder, shutil.copy(store, folder), NO_HASH, TWO)[0], {})
     run("etcd-utl", "snapshot", "save", f"{folder}/all.db", server.data)
-    flip(segments(server.data)[0], 120)
-    expect_in("may lack the last writes", restored(folder, store, flag)[1])
     os.rename(f"{server.data}/member/wal", f"{folder}/wal")
-    expect_in("may lack the last writes", restored(folder, store, flag)[1])
+    expect_in("may lack the last writes", restored(folder, store, NO_HASH, TWO)[1])
     os.rename(f"{folder}/all.db", store)
     expect("warning" in restored(folder, store)[1], False)
+
+
+def a_start_is_not_a_later_write(folder):
+    server = member(folder)
+    put(server, "key")
+    server.stop()
+    store = Path(server.data, "member/snap/db")
+    earlier = store.read_bytes()
+    server.start().stop()
+    store.write_bytes(earlier)
+    expect(restored(folder, store, NO_HASH, TWO)[0], {"key": "v"})
+
+
+def a_damaged_wal_is_applied_as_far_as_it_is_readable(folder):
+    server, store = behind_its_wal(folder)
+    earlier = store.read_bytes()
+    put(server.start(), "damaged")
+    put(server, "last")
+    server.stop()
+    store.write_bytes(earlier)
+    segment = segments(server.data)[0]
+    flip(segment, b"".join(records(segment)).index(b"damaged"))
+    found, log = restored(folder, store, NO_HASH)
+    expect((found, "writes may be missing" in log), ({"key": "v"}, True), log)
+    refused(1, "in one run with --all", *RESTORE, store, NO_HASH, TWO, f"--data-dir={folder}/one")
+    flip(segment, 120)
+    found, log = restored(folder, store, NO_HASH)
+    expect((found, "is restored alone" in log), ({}, True), log)
+
+
+def the_wal_of_another_store_is_not_applied(folder):
+    """As after a restore without the member's --wal-dir."""
+    server, store = behind_its_wal(folder)
+    new = f"{folder}/new/member"
+    run(*RESTORE, store, NO_HASH, "--bump-revision=0", f"--data-dir={folder}/new")
+    put(server.start(), "abandoned")
+    server.stop()
+    shutil.rmtree(f"{new}/wal")
+    shutil.copytree(f"{server.data}/member/wal", f"{new}/wal")
+    found, log = restored(folder, f"{new}/snap/db", NO_HASH)
+    expect((found, "is restored alone" in log), ({"key": "v"}, True), log)
 
 
 def a_data_directory_is_restored_with_its_wal(folder):
@@ -137,6 +187,9 @@ def add(tap):
     add_cases(tap, "sources",
               [a_lost_first_version_stops_nothing, what_prevents_a_start_stops_the_first_step,
                a_fault_in_the_old_members_stops_no_restore, a_members_store_lacks_its_wal,
+               a_members_store_is_restored_with_its_wal, a_start_is_not_a_later_write,
+               a_damaged_wal_is_applied_as_far_as_it_is_readable,
+               the_wal_of_another_store_is_not_applied,
                a_data_directory_is_restored_with_its_wal,
                a_later_storage_version_is_saved_but_not_restored,
                a_member_among_the_backups_is_not_taken_for_them])
