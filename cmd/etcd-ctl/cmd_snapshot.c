@@ -320,7 +320,7 @@ static const struct cli_command SNAPSHOT_SUBS[] = {
          "In --endpoints, give all members of the old cluster, and any new machines. The report "
          "lists the endpoints that do not respond, every voter, and how many more voters may "
          "fail.\n\n"
-         "<directory> is the --output-dir of `snapshot restore --all --bump-revision auto`. You "
+         "<directory> is the --output-dir of `snapshot restore --all`. You "
          "can also give the file restore.json from that directory, or - to read that file from "
          "standard input.\n\n"
          "Examples:\n"

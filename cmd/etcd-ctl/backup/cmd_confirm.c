@@ -29,7 +29,7 @@ static int read_receipt(const char *given, struct backup_receipt *out, struct er
     }
     buf_deinit(&text);
     if (rc == 0) return CLI_OK;
-    errmsg_advise(em, rc, "name the --output-dir of `snapshot restore --all --bump-revision auto`");
+    errmsg_advise(em, rc, "name the --output-dir of `snapshot restore --all`");
     return CLI_ERROR;
 }
 

@@ -138,5 +138,5 @@ def register(tap: Tap) -> None:
     for case in (put_stores_no_part_of_a_value, a_put_that_is_stored_succeeds,
                  a_stall_expires_no_lease, a_command_gets_the_revision_of_its_event,
                  status_checks_the_hash, a_resumed_watch_notices_a_restore,
-                 auto_tls_admits_no_stranger):
+                 a_restored_store_has_the_writes_of_its_wal, auto_tls_admits_no_stranger):
         tap.long_case("misleading: " + case.__name__.replace("_", " "), case)
