@@ -106,6 +106,9 @@ static int keep(struct ctl *ctl, struct client_keeper *k, bool once, struct errm
 {
     struct cli_printer *p = &ctl->printer;
     struct client_status st = {GRPC_OK, ""};
+    const int64_t timeout_ns = ctl->globals.command_timeout_ns;
+    k->once = once;
+    k->expiry_ns = ctl_now_ns() + (uint64_t)(timeout_ns > 0 ? timeout_ns : 0);
     int rc = once ? client_keeper_renew(k, &st) : renew_first(ctl, k, &st);
     for (; rc == 0; rc = client_keeper_renew(k, &st)) {
         int status = cli_print_keep_alive(p, k->response, em);
@@ -145,7 +148,7 @@ static const struct cli_flag TIME_TO_LIVE_ROWS[] = {
 
 static const struct cli_flag KEEP_ALIVE_ROWS[] = {{"once", CLI_BOOL, 0,
                                                    offsetof(struct ctl_lease_values, once), NULL,
-                                                   "renew once and exit", NULL}};
+                                                   "renew once, within --command-timeout, and exit", NULL}};
 
 static const struct cli_command LEASE_SUBS[] = {
     {.name = "grant",

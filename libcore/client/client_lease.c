@@ -27,11 +27,10 @@ static int send_renewal(struct client_keeper *k, struct client_renewal *r, struc
 {
     Etcdserverpb__LeaseKeepAliveRequest request = ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     const uint64_t now_ns = client__now(k->client);
-    if (k->expiry_ns != 0 && now_ns >= k->expiry_ns)
-        return client_status_set(st, E_DEADLINE_EXCEEDED);
+    if (now_ns >= k->expiry_ns) return client_status_set(st, E_DEADLINE_EXCEEDED);
     const struct client_request call = {.path = "/etcdserverpb.Lease/LeaseKeepAlive",
-                                        .timeout_ns = k->expiry_ns == 0 ? 0 : k->expiry_ns - now_ns,
-                                        .require_leader = k->expiry_ns != 0,
+                                        .timeout_ns = k->expiry_ns - now_ns,
+                                        .require_leader = !k->once,
                                         .wait_only = true};
     int rc = r->stream == NULL ? client_stream_open(k->client, &call, false, &r->stream, st) : 0;
     request.id = k->id;
@@ -80,8 +79,7 @@ static int try_once(struct client_keeper *k, uint64_t patience_ns, struct client
     if (r->sent_ns != 0 || has_result(r)) abandon(r);
     int rc = send_renewal(k, r, st);
     if (rc < 0) abandon(r);
-    uint64_t until_ns = k->expiry_ns == 0 ? GRPC_NEVER
-                                          : min_ns(r->sent_ns + patience_ns, k->expiry_ns);
+    uint64_t until_ns = min_ns(r->sent_ns + patience_ns, k->expiry_ns);
     while (!has_result(&k->first) && !has_result(&k->second)) {
         if (rc == 0) rc = client__interrupted(k->client, st);
         if (rc < 0) return rc;
@@ -96,8 +94,7 @@ static int try_once(struct client_keeper *k, uint64_t patience_ns, struct client
 int client_keeper_renew(struct client_keeper *k, struct client_status *st)
 {
     struct client *c = k->client;
-    struct client_retry retry = {.repeat = k->expiry_ns == 0 ? CLIENT_REPEAT_READ
-                                                             : CLIENT_REPEAT_ALWAYS,
+    struct client_retry retry = {.repeat = k->once ? CLIENT_REPEAT_READ : CLIENT_REPEAT_ALWAYS,
                                  .until_ns = k->expiry_ns};
     int rc = client__pause(c, k->due_ns, st);
     uint64_t left_ns = k->expiry_ns - min_ns(client__now(c), k->expiry_ns);

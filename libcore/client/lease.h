@@ -9,14 +9,14 @@
 #include "client/client.h"
 #include "etcdserverpb.pb-c.h"
 
-/* The caller sets the fields up to `expiry_ns`, and zeroes the rest. */
+/* The caller sets the fields up to `once`, and zeroes the rest. */
 struct client_keeper {
     struct client *client; /* borrowed until client_keeper_deinit() */
     int64_t id;
     /* Until this time of the monotonic clock, the lease is alive unless it is revoked. A renewal
-     * counts from its request, so this is never later than the server's. With 0, a renewal is
-     * tried as a read is, and also at a member without a leader. */
+     * counts from its request, so this is never later than the server's. */
     uint64_t expiry_ns;
+    bool once; /* a renewal is tried only as a read is, and also at a member without a leader */
     const Etcdserverpb__LeaseKeepAliveResponse *response; /* valid until the next call */
     /* private */
     uint64_t due_ns;

@@ -37,6 +37,12 @@ teardown_file() { stop_member; }
     done
 }
 
+@test "lease keep-alive --once ends at --command-timeout" {
+    run -2 timeout 60 "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=50ms \
+        lease keep-alive --once 1
+    assert_output --partial "context deadline exceeded"
+}
+
 @test "an endpoint that accepts and says nothing does not hang a command" {
     python3 -c '
 import signal, socket
