@@ -69,24 +69,35 @@ static int arrange(const struct child_streams *s, posix_spawn_file_actions_t *ac
     return rc;
 }
 
-/* Returns 0 or an errno. `streams` may be NULL. */
-static int spawn(char **argv, char **env, const struct child_streams *streams, pid_t *pid)
-{
+struct child_launch {
+    char **argv, **env;
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
+};
+
+int child_launch(const struct child_launch *l, pid_t *pid)
+{
+    return posix_spawnp(pid, l->argv[0], &l->actions, &l->attributes, l->argv, l->env);
+}
+
+/* Returns 0 or an errno. `launcher` and `streams` may be NULL. */
+static int spawn(const struct child_launcher *launcher, struct child_launch *l,
+                 const struct child_streams *streams, pid_t *pid)
+{
     sigset_t none;
-    int rc = posix_spawn_file_actions_init(&actions);
+    int rc = posix_spawn_file_actions_init(&l->actions);
     if (rc != 0) return rc;
-    (void)posix_spawnattr_init(&attributes); /* it only clears the struct */
+    (void)posix_spawnattr_init(&l->attributes); /* it only clears the struct */
     (void)sigemptyset(&none);
-    rc = posix_spawnattr_setsigmask(&attributes, &none);
-    if (rc == 0) rc = posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
+    rc = posix_spawnattr_setsigmask(&l->attributes, &none);
+    if (rc == 0) rc = posix_spawnattr_setflags(&l->attributes, POSIX_SPAWN_SETSIGMASK);
     if (rc == 0 && (streams == NULL || streams->in < 0))
-        rc = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-    if (rc == 0 && streams != NULL) rc = arrange(streams, &actions, &attributes);
-    if (rc == 0) rc = posix_spawnp(pid, argv[0], &actions, &attributes, argv, env);
-    (void)posix_spawnattr_destroy(&attributes);
-    (void)posix_spawn_file_actions_destroy(&actions);
+        rc = posix_spawn_file_actions_addopen(&l->actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    if (rc == 0 && streams != NULL) rc = arrange(streams, &l->actions, &l->attributes);
+    if (rc == 0)
+        rc = launcher != NULL ? launcher->run(launcher->arg, l, pid) : child_launch(l, pid);
+    (void)posix_spawnattr_destroy(&l->attributes);
+    (void)posix_spawn_file_actions_destroy(&l->actions);
     return rc;
 }
 
@@ -107,16 +118,23 @@ static int refuse_start(const char *program, int error, struct errmsg *em)
                     ctl_quoted(bytes_str(program)).text);
 }
 
-int child_start(const struct cli_words *command, char *const *variables,
-                const struct child_streams *streams, pid_t *pid, struct errmsg *em)
+int child_start_by(const struct child_launcher *launcher, const struct cli_words *command,
+                   char *const *variables, const struct child_streams *streams, pid_t *pid,
+                   struct errmsg *em)
 {
     struct arena arena;
     arena_init(&arena, &os_heap, SIZE_MAX / 2);
-    char **argv = child_argv(&arena, command);
-    char **env = environment(environ, variables, &arena);
-    const int error = argv == NULL || env == NULL ? ENOMEM : spawn(argv, env, streams, pid);
+    struct child_launch l = {.argv = child_argv(&arena, command)};
+    l.env = environment(environ, variables, &arena);
+    const int error = l.argv == NULL || l.env == NULL ? ENOMEM : spawn(launcher, &l, streams, pid);
     arena_deinit(&arena);
     return error == 0 ? CLI_OK : refuse_start(cli_text(command->items[0]), error, em);
+}
+
+int child_start(const struct cli_words *command, char *const *variables,
+                const struct child_streams *streams, pid_t *pid, struct errmsg *em)
+{
+    return child_start_by(NULL, command, variables, streams, pid, em);
 }
 
 int child_open_data(struct bytes data)

@@ -19,6 +19,23 @@ struct child_streams {
 int child_start(const struct cli_words *command, char *const *variables,
                 const struct child_streams *streams, pid_t *pid, struct errmsg *em);
 
+/* A start that is ready, so that a forked process can make it without allocating. */
+struct child_launch;
+
+/* Starts the command as a child of the calling process. Returns 0 or an errno. */
+int child_launch(const struct child_launch *launch, pid_t *pid);
+
+/* `run` calls child_launch() in a process of its choice, and returns its results. */
+struct child_launcher {
+    int (*run)(void *arg, const struct child_launch *launch, pid_t *pid);
+    void *arg;
+};
+
+/* As child_start(), through `launcher` unless that is NULL. */
+int child_start_by(const struct child_launcher *launcher, const struct cli_words *command,
+                   char *const *variables, const struct child_streams *streams, pid_t *pid,
+                   struct errmsg *em);
+
 /* Returns a vector in `arena` that points to the words; NULL without memory. */
 char **child_argv(struct arena *arena, const struct cli_words *words);
 

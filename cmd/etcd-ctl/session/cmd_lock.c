@@ -4,7 +4,6 @@
 
 #include "../child.h"
 #include "contend.h"
-#include "os/seed.h"
 #include "pb/pack.h"
 #include "supervise.h"
 
@@ -27,13 +26,8 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
     const struct cli_words command = {call->args.items + 1, call->args.count - 1};
     const struct bytes revision = ctl_format(s->ctl, "ETCD_LOCK_REV=%" PRId64, c->revision);
     const struct bytes key = ctl_format(s->ctl, "ETCD_LOCK_KEY=%s", cli_text(c->claim.key));
-    /* The warden's mark. ETCD_LOCK_KEY would not do: a script may give it to other processes, and
-     * a nested lock replaces it. A name of its own passes through such a lock. */
-    const struct bytes mark =
-        ctl_format(s->ctl, "ETCD_LOCK_RUN_%016" PRIX64 "=%" PRIx64, os_seed(), (uint64_t)s->lease);
-    if (revision.len == 0 || key.len == 0 || mark.len == 0) return cli_fail_rc(em, E_NOMEM);
-    char *const variables[] = {(char *)pb_binary(mark).data, (char *)pb_binary(key).data,
-                               (char *)pb_binary(revision).data, NULL};
+    if (revision.len == 0 || key.len == 0) return cli_fail_rc(em, E_NOMEM);
+    char *const variables[] = {(char *)pb_binary(key).data, (char *)pb_binary(revision).data, NULL};
     return supervise_start(v, s, &command, variables, values->shares_input, em);
 }
 
@@ -42,12 +36,13 @@ static int start_command(struct supervisor *v, struct session *s, const struct c
 static void await_command(struct supervisor *v, struct contender *c, bool kills)
 {
     struct session *s = v->session;
-    while (descendants_reap(&v->descendants) && !(s->lost && kills)) {
+    while (supervise_runs(v) && !v->is_unguarded && !(s->lost && kills)) {
         if (supervise_wait(v, SESSION_NEVER) != SESSION_LOST || kills) continue;
         cli_warn(&s->ctl->err, "session expired; the command continues without the "
                                "lock (--on-lost=ignore)");
     }
-    if (kills && !v->signaled) contend_confirm(s, c); /* a signal's grace period may be short */
+    if (kills && !v->signaled && !v->is_unguarded)
+        contend_confirm(s, c); /* a signal's grace period may be short */
     supervise_finish(v, s->lost && kills);
 }
 
@@ -64,6 +59,8 @@ static int run_locked(struct session *s, struct contender *c, const struct cli_c
         child_describe_end(end, em);
         status = WIFSIGNALED(end) ? EXIT_SIGNALED : WEXITSTATUS(end);
     }
+    if (v.is_unguarded)
+        status = cli_fail(em, CLI_ERROR, "lock-warden was killed, so the command was ended");
     status = contend_release(s, c, status, em);
     return s->lost && kills ? cli_fail(em, CLI_ERROR, "session expired") : status;
 }

@@ -12,6 +12,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "../ctl.h"
+
+#define KILL_DELAY_NS (5 * UINT64_C(1000000000)) /* from SIGTERM to SIGKILL */
+
 enum { DEPTH_MAX = 256, STAT_BYTES_MAX = 256 /* reaches beyond the parent's field */ };
 enum { ENTRIES_PER_READ = 32 };
 
@@ -39,11 +43,12 @@ static bool has(const struct pids *pids, pid_t pid)
     return false;
 }
 
-static bool is_below(const struct pids *roots, const struct pids *known, pid_t pid)
+/* Returns whether `pid` descends from `self`, and is neither in nor below `earlier`. */
+static bool is_below(pid_t self, const struct pids *earlier, pid_t pid)
 {
-    for (int depth = 0; depth < DEPTH_MAX && pid > 1 && !has(known, pid); depth++) {
+    for (int depth = 0; depth < DEPTH_MAX && pid > 1 && !has(earlier, pid); depth++) {
         pid = parent_of(pid);
-        if (has(roots, pid)) return true;
+        if (pid == self) return true;
     }
     return false;
 }
@@ -55,62 +60,23 @@ static bool proc_is_ours(pid_t self)
     return readlink("/proc/self", text, sizeof text - 1) > 0 && strtol(text, NULL, 10) == self;
 }
 
-static bool has_variable(pid_t pid, const char *variable)
-{
-    char text[STAT_BYTES_MAX];
-    const char *rest = variable; /* NULL: the present entry is another one */
-    bool found = false;
-    (void)snprintf(text, sizeof text, "/proc/%d/environ", (int)pid);
-    const int fd = open(text, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return false;
-    for (ssize_t len = 0; !found && (len = read(fd, text, sizeof text)) > 0;) {
-        for (const char *c = text; c < text + len && !found; c++) {
-            rest = rest != NULL && *rest == *c ? rest + 1 : NULL;
-            if (*c != '\0') continue;
-            found = rest != NULL;
-            rest = variable;
-        }
-    }
-    (void)close(fd);
-    return found;
-}
-
-/* The processes that have `variable`, except those in `known`. Without one, the descendants of
- * `roots`, except those in or below `known`. */
-struct search {
-    const char *variable;
-    bool in_our_session; /* only with `variable` */
-    const struct pids *roots, *known;
-};
-
-static bool matches(struct search s, pid_t pid)
-{
-    if (s.variable == NULL) return is_below(s.roots, s.known, pid);
-    if (s.in_our_session && getsid(pid) != getsid(0)) return false;
-    return !has(s.known, pid) && has_variable(pid, s.variable);
-}
-
-/* Appends to `out`. */
-static void find(struct search search, struct pids *out)
+static struct pids find_ours(const struct descendants *d)
 {
     struct dirent64 entries[ENTRIES_PER_READ]; /* packed, each of its own length */
-    const int proc = proc_is_ours(getpid()) ? open("/proc", O_RDONLY | O_CLOEXEC) : -1;
-    if (proc < 0) return;
+    struct pids found = {.count = 0};
+    const pid_t self = getpid();
+    const int proc = proc_is_ours(self) ? open("/proc", O_RDONLY | O_CLOEXEC) : -1;
+    if (proc < 0) return found;
     for (ssize_t len = 0; (len = getdents64(proc, entries, sizeof entries)) > 0;) {
-        for (ssize_t at = 0; at < len && out->count < DESCENDANTS_PIDS_MAX;) {
+        for (ssize_t at = 0; at < len && found.count < DESCENDANTS_PIDS_MAX;) {
             const struct dirent64 *e = (const void *)((const char *)entries + at);
             const pid_t pid = (pid_t)strtol(e->d_name, NULL, 10);
-            if (matches(search, pid)) out->items[out->count++] = pid;
+            if (pid != d->warden && is_below(self, &d->earlier, pid))
+                found.items[found.count++] = pid;
             at += e->d_reclen;
         }
     }
     (void)close(proc);
-}
-
-static struct pids find_ours(const struct descendants *d)
-{
-    struct pids found = {.count = 0};
-    find((struct search){.roots = &(struct pids){{getpid()}, 1}, .known = &d->earlier}, &found);
     return found;
 }
 
@@ -121,14 +87,6 @@ void descendants_init(struct descendants *d)
     bool has_children = waitid(P_ALL, 0, &info, WEXITED | WNOHANG | WNOWAIT) == 0;
     if (has_children) d->earlier = find_ours(d);
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1); /* if it fails, orphans are not found */
-}
-
-void descendants_spare(struct descendants *d, pid_t pid)
-{
-    struct pids *earlier = &d->earlier;
-    if (pid == 0) return;
-    if (earlier->count < DESCENDANTS_PIDS_MAX) earlier->count++;
-    earlier->items[earlier->count - 1] = pid;
 }
 
 bool descendants_reap(struct descendants *d)
@@ -143,7 +101,8 @@ bool descendants_reap(struct descendants *d)
     }
 }
 
-bool descendants_signal(const struct descendants *d, int number)
+/* Returns whether there was a process that we may signal. */
+static bool signal_all(const struct descendants *d, int number)
 {
     /* The search comes first, so that what a signal handler starts to clean up is not hit. */
     const struct pids pids = find_ours(d);
@@ -154,24 +113,13 @@ bool descendants_signal(const struct descendants *d, int number)
     return any;
 }
 
-struct pids descendants_with(const char *variable)
+uint64_t descendants_begin_end(const struct descendants *d)
 {
-    struct pids found = {.count = 0};
-    find((struct search){.variable = variable, .known = &found}, &found);
-    return found;
+    (void)signal_all(d, SIGTERM);
+    return ctl_now_ns() + KILL_DELAY_NS;
 }
 
-void descendants_add_orphans(struct pids *pids, const char *variable)
+bool descendants_remain(const struct descendants *d, uint64_t kill_ns)
 {
-    find((struct search){.variable = variable, .in_our_session = true, .known = pids}, pids);
-}
-
-void descendants_signal_others(struct pids *pids, int number)
-{
-    struct pids all = *pids;
-    find((struct search){.roots = pids, .known = pids}, &all);
-    pids->count = 0;
-    for (size_t i = 0; i < all.count; i++) {
-        if (kill(all.items[i], number) == 0) pids->items[pids->count++] = all.items[i];
-    }
+    return signal_all(d, ctl_now_ns() < kill_ns ? 0 : SIGKILL) || d->command != 0;
 }

@@ -13,10 +13,8 @@
 
 enum { DESCENDANTS_PIDS_MAX = 4096 /* per search; the next search finds the others */ };
 
-/* When processes are ended: from SIGTERM to SIGKILL, and between searches for those that are left,
- * since only children announce their end. */
-#define DESCENDANTS_KILL_DELAY_NS (5 * UINT64_C(1000000000))
-#define DESCENDANTS_SEARCH_NS     (UINT64_C(100) * 1000000)
+/* Between searches for the processes that are left, since only children announce their end. */
+#define DESCENDANTS_SEARCH_NS (UINT64_C(100) * 1000000)
 
 struct pids {
     pid_t items[DESCENDANTS_PIDS_MAX];
@@ -26,6 +24,7 @@ struct pids {
 struct descendants {
     pid_t command; /* set by the caller; 0 once the command has ended */
     int status;    /* from waitpid(), once the command has ended */
+    pid_t warden;  /* set by the caller; unlike its descendants, it gets no signal */
     /* Our descendants from before the command, as after `tee & exec etcd-ctl`. They get no
      * signal. */
     struct pids earlier;
@@ -34,25 +33,15 @@ struct descendants {
 /* Call this before the command starts. */
 void descendants_init(struct descendants *d);
 
-/* Adds a child that we have started since then to the earlier ones. Ignores 0. */
-void descendants_spare(struct descendants *d, pid_t pid);
-
 /* Collects the children that have ended. Returns whether the command still runs. */
 bool descendants_reap(struct descendants *d);
 
-/* Sends a signal (0: none) to the command and its descendants; without /proc, to the command only.
- * Returns whether there was a process that we may signal. */
-bool descendants_signal(const struct descendants *d, int number);
+/* Sends SIGTERM to the command and its descendants; without /proc, to the command only. Returns the
+ * time from which they get SIGKILL. */
+uint64_t descendants_begin_end(const struct descendants *d);
 
-/* Returns the processes that were started with `variable`, which is NAME=VALUE. */
-struct pids descendants_with(const char *variable);
-
-/* Adds those of them that are in our session (setsid(2)). Any other may be an unrelated process to
- * which a service such as tmux or systemd has given a copy of the command's environment. */
-void descendants_add_orphans(struct pids *pids, const char *variable);
-
-/* descendants_signal() for a process that is not their ancestor: adds their descendants to `pids`,
- * sends a signal to all, and keeps those that it could signal. */
-void descendants_signal_others(struct pids *pids, int number);
+/* Returns whether one is left that we may signal, and sends those SIGKILL from `kill_ns` on. Until
+ * it returns false, the caller waits DESCENDANTS_SEARCH_NS, collects children, and calls again. */
+bool descendants_remain(const struct descendants *d, uint64_t kill_ns);
 
 #endif

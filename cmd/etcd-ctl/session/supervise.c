@@ -14,16 +14,34 @@ int supervise_start(struct supervisor *v, struct session *session, const struct 
     v->session = session;
     v->signaled = false;
     descendants_init(d);
-    int status = v->is_bound ? warden_start(&v->warden, variables[0], em) : CLI_OK;
-    if (status != CLI_OK) return status;
-    descendants_spare(d, v->warden.pid);
-    status = child_start(command, variables, shares_input ? &ours : NULL, &d->command, em);
-    if (status == CLI_OK) {
-        warden_entrust(&v->warden, d->command);
-    } else {
-        warden_dismiss(&v->warden);
-    }
+    v->warden.shown_words = session->ctl->shown_words;
+    const struct child_launcher by_warden = {warden_launch, &v->warden};
+    const int status = child_start_by(v->is_bound ? &by_warden : NULL, command, variables,
+                                      shares_input ? &ours : NULL, &d->command, em);
+    d->warden = v->warden.pid;
+    v->is_unguarded = v->is_bound && d->warden == 0;
     return status;
+}
+
+/* The command is our child now, unless the warden has collected it without reporting that. */
+static void note_death_of_warden(struct supervisor *v)
+{
+    struct descendants *d = &v->descendants;
+    siginfo_t info;
+    v->is_unguarded = true;
+    d->warden = 0;
+    if (waitid(P_PID, (id_t)d->command, &info, WEXITED | WNOHANG | WNOWAIT) < 0) d->command = 0;
+}
+
+bool supervise_runs(struct supervisor *v)
+{
+    struct descendants *d = &v->descendants;
+    (void)descendants_reap(d);
+    const enum warden_news news =
+        v->warden.pid == 0 || d->command == 0 ? WARDEN_QUIET : warden_poll(&v->warden, &d->status);
+    if (news == WARDEN_COMMAND_ENDED) d->command = 0;
+    if (news == WARDEN_DIED) note_death_of_warden(v);
+    return d->command != 0;
 }
 
 enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
@@ -33,8 +51,7 @@ enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
     if (event != SESSION_SIGNAL) return event;
     /* The terminal sends its signals to the whole process group, the command included. */
     bool from_terminal = info->si_code == SI_KERNEL && info->si_signo != SIGHUP;
-    if (!from_terminal && v->descendants.command != 0)
-        (void)kill(v->descendants.command, info->si_signo);
+    if (!from_terminal && supervise_runs(v)) (void)kill(v->descendants.command, info->si_signo);
     v->signaled = true;
     return event;
 }
@@ -42,17 +59,15 @@ enum session_event supervise_wait(struct supervisor *v, uint64_t deadline_ns)
 static void end_descendants(struct supervisor *v)
 {
     struct descendants *d = &v->descendants;
-    const uint64_t kill_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
-    (void)descendants_signal(d, SIGTERM);
-    for (;;) {
-        bool runs = descendants_reap(d);
-        if (!descendants_signal(d, ctl_now_ns() < kill_ns ? 0 : SIGKILL) && !runs) return;
+    if (d->warden != 0) (void)kill(d->warden, SIGCONT); /* if stopped, it would collect nothing */
+    const uint64_t kill_ns = descendants_begin_end(d);
+    for ((void)supervise_runs(v); descendants_remain(d, kill_ns); (void)supervise_runs(v))
         (void)supervise_wait(v, ctl_now_ns() + DESCENDANTS_SEARCH_NS);
-    }
 }
 
 void supervise_finish(struct supervisor *v, bool force)
 {
-    if (force || (v->signaled && WIFSIGNALED(v->descendants.status))) end_descendants(v);
+    if (force || v->is_unguarded || (v->signaled && WIFSIGNALED(v->descendants.status)))
+        end_descendants(v);
     warden_dismiss(&v->warden);
 }

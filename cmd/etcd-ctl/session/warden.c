@@ -1,91 +1,139 @@
-/* The warden reads process IDs from a socket until it is closed, and ends the last one, unless
- * that is 0. If it has read none, it looks for the command by its environment. It finds orphans
- * in that way too, since their chain of parents no longer leads to the command. */
+/* The warden writes up to two reports into its pipe: that of the command's start, and that of its
+ * end. It allocates nothing, since it is forked while another thread may hold the heap's lock. */
 #include "warden.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
+#include <string.h>
 #include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "descendants.h"
+#include "os/file_util.h"
 #include "os/signal.h"
 #include "os/thread.h"
 
-enum { UNNAMED = -1, EMPTY_SEARCHES_MAX = 3 /* one can miss an orphan during its exec */ };
+static const char NAME[] = "lock-warden";
 
-/* A process shows no environment until its exec is complete. */
-static struct pids find_unnamed(const char *variable)
+struct report {
+    int error; /* of the start */
+    pid_t command;
+    int status; /* of the end */
+};
+
+/* --- in the warden ---------------------------------------------------------------------------- */
+
+/* Under our name and arguments, `pkill -9` would end the warden with us. */
+static void rename_self(char **words)
 {
-    const uint64_t until_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
-    struct pids found = descendants_with(variable);
-    while (found.count == 0 && ctl_now_ns() < until_ns) {
-        thread_pause(DESCENDANTS_SEARCH_NS);
-        found = descendants_with(variable);
-    }
-    return found;
+    const size_t len = words[0] == NULL ? 0 : strnlen(words[0], sizeof NAME - 1);
+    for (char **word = words; *word != NULL; word++)
+        memset(*word, 0, strlen(*word));
+    if (len > 0) memcpy(words[0], NAME, len);
+    (void)prctl(PR_SET_NAME, NAME);
 }
 
-static void end_all(struct pids left, const char *variable)
+static void send_report(int fd, struct report report)
 {
-    const uint64_t kill_ns = ctl_now_ns() + DESCENDANTS_KILL_DELAY_NS;
-    descendants_add_orphans(&left, variable);
-    descendants_signal_others(&left, SIGTERM);
-    for (int empty = 0; empty < EMPTY_SEARCHES_MAX && ctl_now_ns() < kill_ns;) {
-        thread_pause(DESCENDANTS_SEARCH_NS);
-        descendants_signal_others(&left, 0);
-        descendants_add_orphans(&left, variable); /* of those that have just ended */
-        empty = left.count == 0 ? empty + 1 : 0;
-    }
-    descendants_signal_others(&left, SIGKILL);
+    (void)file_write_fd(fd, bytes_of(&report, sizeof report)); /* it fails only if we are gone */
 }
 
-/* It must outlast the terminal's signals and `killall etcd-ctl`, and hold no pipe open. */
-static _Noreturn void watch(int fd, const char *variable)
+/* Returns once `holder` has died. It gets the signals that a script sends to its $PPID. */
+static void attend(struct descendants *d, pid_t holder, int fd)
 {
+    const sigset_t awaited = SIGNALS(SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2);
+    while (getppid() == holder) {
+        const bool ran = d->command != 0;
+        if (!descendants_reap(d) && ran) {
+            send_report(fd, (struct report){.status = d->status});
+            (void)kill(holder, SIGCHLD);
+        }
+        siginfo_t info;
+        const int number = sigwaitinfo(&awaited, &info);
+        if (number > 0 && number != SIGCHLD && info.si_code == SI_USER && getppid() == holder)
+            (void)kill(holder, number);
+    }
+}
+
+/* A session of its own, unlike a group, also lets the kernel see when our group is orphaned, in
+ * which nothing would continue a stopped job. The command has to be started first, since it could
+ * not join a group of another session. */
+static _Noreturn void serve(const struct warden *w, const struct child_launch *launch, pid_t holder)
+{
+    struct descendants d;
     sigset_t all;
-    pid_t command = UNNAMED;
     (void)sigfillset(&all);
     (void)signals_mask(SIG_BLOCK, all);
-    (void)prctl(PR_SET_NAME, "lock-warden");
-    (void)dup2(fd, STDIN_FILENO);
+    (void)prctl(PR_SET_PDEATHSIG, SIGCHLD);
+    rename_self(w->shown_words);
+    descendants_init(&d);
+    const int error = getppid() == holder ? child_launch(launch, &d.command) : ESRCH;
+    (void)setsid();
+    (void)dup2(w->fd, STDIN_FILENO); /* it must hold no other pipe open */
     closefrom(STDIN_FILENO + 1);
-    while (read(STDIN_FILENO, &command, sizeof command) > 0)
-        continue;
-    if (command == UNNAMED) end_all(find_unnamed(variable), variable);
-    if (command > 0) end_all((struct pids){{command}, 1}, variable);
+    send_report(STDIN_FILENO, (struct report){.error = error, .command = d.command});
+    if (error != 0) _exit(0);
+    attend(&d, holder, STDIN_FILENO);
+    for (const uint64_t kill_ns = descendants_begin_end(&d); descendants_remain(&d, kill_ns);) {
+        thread_pause(DESCENDANTS_SEARCH_NS);
+        (void)descendants_reap(&d);
+    }
     _exit(0);
 }
 
-int warden_start(struct warden *w, const char *variable, struct errmsg *em)
+/* --- in etcd-ctl ------------------------------------------------------------------------------ */
+
+static bool read_report(const struct warden *w, struct report *out)
 {
-    int ends[2] = {-1, -1};
-    const pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
-    const int error = errno;
-    if (pid == 0) watch(ends[0], variable);
-    (void)close(ends[0]);
-    if (pid > 0) {
-        *w = (struct warden){.pid = pid, .fd = ends[1]};
-        return CLI_OK;
-    }
-    (void)close(ends[1]);
-    return cli_fail(em, CLI_ERROR, "cannot start the process that watches the command: %s",
-                    err_text(err_from_errno(error)));
+    return file_read_some(w->fd, out, sizeof *out) == (ssize_t)sizeof *out;
 }
 
-void warden_entrust(const struct warden *w, pid_t command)
+int warden_launch(void *arg, const struct child_launch *launch, pid_t *pid)
 {
-    /* This fails only if somebody has killed the warden. */
-    if (w->pid != 0) (void)send(w->fd, &command, sizeof command, MSG_NOSIGNAL);
+    struct warden *w = arg;
+    struct report report = {0};
+    int ends[2];
+    const pid_t self = getpid();
+    if (pipe2(ends, O_CLOEXEC) < 0) return errno;
+    w->fd = ends[1];
+    const pid_t forked = fork();
+    if (forked == 0) serve(w, launch, self);
+    report.error = forked < 0 ? errno : 0;
+    (void)close(ends[1]);
+    w->fd = ends[0];
+    if (forked < 0) {
+        (void)close(ends[0]);
+        return report.error;
+    }
+    w->pid = forked;
+    if (!read_report(w, &report) || report.error != 0) warden_dismiss(w);
+    *pid = report.error == 0 ? report.command : 0;
+    return report.error;
+}
+
+enum warden_news warden_poll(struct warden *w, int *status)
+{
+    struct report report;
+    if (poll(&(struct pollfd){.fd = w->fd, .events = POLLIN}, 1, 0) <= 0) return WARDEN_QUIET;
+    if (!read_report(w, &report)) {
+        warden_dismiss(w);
+        return WARDEN_DIED;
+    }
+    *status = report.status;
+    return WARDEN_COMMAND_ENDED;
 }
 
 void warden_dismiss(struct warden *w)
 {
     if (w->pid == 0) return;
-    warden_entrust(w, 0);
+    /* Once it has been collected, its number may be that of another process. */
+    if (waitpid(w->pid, NULL, WNOHANG) == 0) {
+        (void)kill(w->pid, SIGKILL);
+        (void)child_wait(w->pid);
+    }
     (void)close(w->fd);
-    (void)waitpid(w->pid, NULL, WUNTRACED);
-    *w = (struct warden){0};
+    w->pid = 0;
 }

@@ -11,6 +11,7 @@ import following
 import guards
 import harness
 import hazards
+import killed_lock
 import top
 import vocabulary
 from cluster import upstream
@@ -27,6 +28,7 @@ if not os.environ.get("ETCD_PEER"):
 elif harness.LONG:
     for name in EVERYDAY_JOBS:
         bats.add_file(tap, f"{HERE}/{name}.bats", prefix="upstream: ", SERVER_PROGRAM=upstream())
-for module in (guards, contract, hazards, following, descriptors, deliver, doctor, top, vocabulary):
+for module in (guards, contract, hazards, following, killed_lock, descriptors, deliver, doctor, top,
+               vocabulary):
     module.add(tap)
 harness.main(tap)
