@@ -301,6 +301,7 @@ static int ctl_watch(void *arg, struct cli_call *call, struct errmsg *em)
     w.follower.known = w.output.resume.is_awaited ? 0 : w.output.resume.revision;
     w.follower.cluster_id = w.output.resume.cluster_id;
     w.follower.lineage = w.output.resume.lineage;
+    w.follower.mark = w.output.resume.mark;
     /* As upstream. With several endpoints it moves on: none has a leader during an election. */
     w.follower.watch.ends_without_leader = ctl->globals.endpoints.count == 1;
     hangup_start(&w.hangup, ctl->client);

@@ -31,8 +31,9 @@ static int run_commands(struct watch_output *o, const struct watch_delivery *d,
     int status = CLI_OK;
     for (size_t i = 0; command->count > 0 && i < r->n_events && status == CLI_OK; i++) {
         status = watch_run(o->ctl, command, r->events[i]);
-        if (status == CLI_OK && watch_ends_revision(r, i))
-            status = save(o, d, revision_of(r->events[i]), em);
+        if (status != CLI_OK || !watch_ends_revision(r, i)) continue;
+        follow_mark_event(&o->resume.mark, r->events[i]);
+        status = save(o, d, revision_of(r->events[i]), em);
     }
     return status;
 }
@@ -55,7 +56,9 @@ static int deliver(struct watch_output *o, const struct watch_delivery *d,
         status = save(o, d, revision_of(r->events[0]) - 1, em);
     if (status == CLI_OK && d->prints) status = print_response(o->ctl, r, d->is_notice, em);
     if (status == CLI_OK) status = run_commands(o, d, r, em);
-    return status != CLI_OK ? status : save(o, d, d->position, em);
+    if (status != CLI_OK) return status;
+    if (r->n_events > 0) follow_mark_event(&o->resume.mark, r->events[r->n_events - 1]);
+    return save(o, d, d->position, em);
 }
 
 static int deliver_record(void *arg, struct bytes record)

@@ -16,6 +16,7 @@
 #define QUERY_NS_MAX         (120 * UINT64_C(1000000000))
 
 enum { LINEAGE_PAUSE_MS = 100, LINEAGE_PAUSE_MS_MAX = 60 * 1000, RESPONSE_BYTES_MAX = 1024 * 1024 };
+enum { VALUE_BYTES_MAX = INT32_MAX /* of a response with a value; the client limits messages */ };
 
 static uint64_t now_ns(void)
 {
@@ -43,6 +44,20 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
     f->known = revision;
     f->range = (struct client_watcher){.key = key, .end = end, .next = revision + (revision > 0)};
     client_watch_add(&f->watch, &f->range);
+}
+
+/* Returns whether a call may succeed later or at another member. */
+static bool is_open(int rc, const struct client_status *st)
+{
+    return rc == E_DEADLINE_EXCEEDED || (rc < 0 && st->code == GRPC_UNAVAILABLE);
+}
+
+/* Returns the options of a query that a response waits for. */
+static struct client_call_opts query(const struct follower *f)
+{
+    return (struct client_call_opts){.client = f->watch.client,
+                                     .timeout_ns = f->query_ns > f->timeout_ns ? f->query_ns
+                                                                               : f->timeout_ns};
 }
 
 /* Makes a linearizable read at `*revision`, and sets that to the present one. A refusal, as a
@@ -81,33 +96,16 @@ int follow_ask_lineage(struct client_call_opts call, uint64_t *lineage)
     const int rc = client_call(&call, &request.base, &message, &st);
     const Etcdserverpb__StatusResponse *r = (const void *)message;
     /* A member that has missed a restore reports its old lineage, and has no leader. */
-    const bool is_open = rc == 0 ? r->leader == 0
-                                 : rc == E_DEADLINE_EXCEEDED || st.code == GRPC_UNAVAILABLE;
-    *lineage = rc == 0 && !is_open ? r->historyid : 0;
+    const bool is_unanswered = rc == 0 ? r->leader == 0 : is_open(rc, &st);
+    *lineage = rc == 0 && !is_unanswered ? r->historyid : 0;
     arena_deinit(&arena);
-    return is_open ? E_AGAIN : rc;
+    return is_unanswered ? E_AGAIN : rc;
 }
 
 /* A cluster gets the inherited lineage when it comes back from upstream without its own. */
 bool follow_lineage_changed(uint64_t before, uint64_t now)
 {
     return before != 0 && now != 0 && now != before && now != BACKUP_LINEAGE_INHERITED;
-}
-
-/* Returns E_AGAIN only if the follower must wait for the lineage. The next query then gets twice
- * the time that this one took, so that a slow link does not hold the events back for ever. */
-static int query_lineage(struct follower *f, uint64_t *lineage)
-{
-    const struct client_call_opts call = {
-        .client = f->watch.client,
-        .timeout_ns = f->query_ns > f->timeout_ns ? f->query_ns : f->timeout_ns};
-    const uint64_t began_ns = now_ns();
-    const int rc = follow_ask_lineage(call, lineage);
-    const uint64_t took_ns = now_ns() - began_ns;
-    const bool waits = rc == E_AGAIN && f->lineage != 0 && f->gap == FOLLOW_NO_GAP;
-    f->query_ns = 0;
-    if (waits) f->query_ns = took_ns < QUERY_NS_MAX / 2 ? 2 * took_ns : QUERY_NS_MAX;
-    return rc == E_AGAIN && !waits ? 0 : rc;
 }
 
 /* Asks the member of a new stream for the lineage. While there is none, it asks again at later
@@ -122,11 +120,47 @@ static int read_lineage(struct follower *f, uint64_t *lineage)
     }
     if (f->wary || now_ns() < f->lineage_due_ns) return 0;
     client_watch_prefer_endpoint(&f->watch);
-    const int rc = query_lineage(f, lineage);
+    const int rc = follow_ask_lineage(query(f), lineage);
     f->lineage_due_ns = *lineage != 0 || rc == E_PERMISSION_DENIED
                             ? FOLLOW_NEVER
                             : now_ns() + backoff_next_ms(&f->lineage_pause) * 1000000;
-    return rc == E_INTR || rc == E_AGAIN ? rc : 0;
+    const bool waits = rc == E_AGAIN && f->lineage != 0 && f->gap == FOLLOW_NO_GAP;
+    return rc == E_INTR || waits ? rc : 0;
+}
+
+/* Makes one read of the mark. Returns 1 if the history lacks its event, or 0 if it has the event or
+ * does not tell, as after a compaction. Errors: E_INTR; E_AGAIN there was no response. */
+static int read_mark(const struct follower *f, unsigned step)
+{
+    Etcdserverpb__RangeRequest request;
+    struct client_call_opts call = query(f);
+    struct client_status st = {GRPC_OK, ""};
+    ProtobufCMessage *message = NULL;
+    struct arena arena;
+    if (!follow_mark_read(&f->mark, step, &request)) return 0;
+    call.arena = &arena;
+    arena_init(&arena, &os_heap, VALUE_BYTES_MAX);
+    const int rc = client_call(&call, &request.base, &message, &st);
+    const bool differs = rc == 0 && !follow_mark_agrees(&f->mark, step, (const void *)message);
+    arena_deinit(&arena);
+    if (rc == E_INTR) return rc;
+    return is_open(rc, &st) ? E_AGAIN : differs || rc == E_FUTURE_REV;
+}
+
+/* Sets `gap` if a new stream's history lacks the last event. Errors: as read_mark(). */
+static int check_mark(struct follower *f, struct errmsg *em)
+{
+    int rc = 0;
+    if (f->mark_stream == f->watch.stream_count) return 0;
+    for (unsigned step = 0; step < FOLLOW_MARK_READS_MAX && rc == 0; step++)
+        rc = read_mark(f, step);
+    if (rc < 0) return rc;
+    f->mark_stream = f->watch.stream_count;
+    if (rc == 0) return 0;
+    f->gap = FOLLOW_REWRITTEN;
+    errmsg_set(em, "the event of revision %" PRId64 " has left the history, as after a restore",
+               f->mark.revision);
+    return 0;
 }
 
 /* Sets `gap` if the header of the response does not continue the history up to `position`. */
@@ -153,17 +187,23 @@ static int check_header(struct follower *f, int64_t position, struct errmsg *em)
     return 0;
 }
 
-/* Sets `gap` if the response does not continue the history up to `position`, and sets `lineage`. */
+/* Sets `gap` if the response does not continue the history up to `position`, and sets `lineage`.
+ * After E_AGAIN, the next queries get twice the time that these took, so that a slow link does not
+ * hold the events back for ever. */
 static int find_gap(struct follower *f, int64_t position, struct errmsg *em)
 {
     uint64_t lineage = 0;
     int rc = check_header(f, position, em);
+    const uint64_t began_ns = now_ns();
     if (rc == 0) rc = read_lineage(f, &lineage);
     if (f->gap == FOLLOW_NO_GAP && follow_lineage_changed(f->lineage, lineage)) {
         f->gap = FOLLOW_OTHER_LINEAGE;
         errmsg_set(em, "the cluster has another lineage, as after a restore");
     }
     if (lineage != 0 || f->gap != FOLLOW_NO_GAP) f->lineage = lineage;
+    if (rc == 0 && f->gap == FOLLOW_NO_GAP) rc = check_mark(f, em);
+    const uint64_t took_ns = rc == E_AGAIN ? now_ns() - began_ns : 0;
+    f->query_ns = took_ns < QUERY_NS_MAX / 2 ? 2 * took_ns : QUERY_NS_MAX;
     return rc;
 }
 
@@ -189,6 +229,7 @@ static int cross_gap(struct follower *f, int64_t position)
         if (w->next > present && w->next - 1 <= f->known) w->next = present + 1;
     }
     f->known = present;
+    f->mark.revision = 0;
     follow_deinit(f);
     return 0;
 }
@@ -206,6 +247,8 @@ static int take_response(struct follower *f, struct errmsg *em)
     } else if (r->header->revision > f->known) {
         f->known = r->header->revision;
     }
+    if (rc == 0 && f->gap == FOLLOW_NO_GAP && r->n_events > 0)
+        follow_mark_event(&f->mark, r->events[r->n_events - 1]);
     if (rc == 0) return f->gap == FOLLOW_NO_GAP ? 0 : E_FUTURE_REV;
     f->gap = FOLLOW_NO_GAP;
     f->response = NULL;

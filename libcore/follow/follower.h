@@ -8,6 +8,7 @@
 
 #include "client/call.h"
 #include "client/watch.h"
+#include "follow/mark.h"
 
 #define FOLLOW_NEVER UINT64_MAX
 
@@ -20,7 +21,8 @@ enum follow_gap {
     FOLLOW_RESTORED, /* the cluster's revision is below the position */
     FOLLOW_OTHER_CLUSTER,
     FOLLOW_OTHER_LINEAGE,
-    FOLLOW_UNSURE /* only for a follower that is `wary` */
+    FOLLOW_REWRITTEN, /* the history lacks the last event that the command has received */
+    FOLLOW_UNSURE     /* only for a follower that is `wary` */
 };
 
 /* After follow_init(), the caller may change the settings of `watch` and add watchers to it. */
@@ -30,6 +32,7 @@ struct follower {
     uint64_t cluster_id;         /* 0: the next response sets it */
     uint64_t lineage;            /* 0: not known yet */
     int64_t known;               /* the highest revision that this cluster is known to have had */
+    struct follow_mark mark;     /* checked on each new stream */
     /* Without a lineage, a restored cluster that has passed its old revision again looks like the
      * old cluster. A wary follower therefore reports FOLLOW_UNSURE for each new stream and, through
      * a proxy, whenever the revision falls. A wary follower cannot continue after a gap. */
@@ -42,9 +45,10 @@ struct follower {
     /* private */
     uint64_t timeout_ns;
     bool has_started;
-    uint64_t lineage_stream; /* the `stream_count` at the last query */
+    uint64_t mark_stream;    /* the `stream_count` at the last check of the mark */
+    uint64_t lineage_stream; /* the same for the last query of the lineage */
     uint64_t lineage_due_ns; /* of the next query */
-    uint64_t query_ns;       /* that the next query gets at least */
+    uint64_t query_ns;       /* that the next query or check gets at least */
     struct backoff lineage_pause;
 };
 

@@ -1,10 +1,13 @@
-/* The resume file and its identity. That is one line of seven hexadecimal numbers of 16 digits:
+/* The resume file and its identity. Its first line has seven hexadecimal numbers of 16 digits:
  *
  *   the cluster ID; a checksum of the range;
  *   the revision that the file had, and the one that it was about to get;
  *   0, or the file's modification time when a watch refused it in another or a restored cluster;
  *   0, or the revision again if it stands for a --rev that the cluster had not reached;
  *   the cluster's lineage, or 0.
+ *
+ * The second line has the last event (follow/mark.h). That holds a key and a checksum of its value,
+ * so only the owner may read the identity.
  *
  * The identity does not apply to a file that a script has written since, which these revisions and
  * this time reveal. Otherwise a script that starts over in another cluster would never succeed. */
@@ -24,7 +27,12 @@
 #include "os/file_util.h"
 #include "os/heap.h"
 
-enum { FILE_BYTES_MAX = 64, DIGITS = 16, IDENTITY_BYTES = RESUME_FIELDS * (DIGITS + 1) };
+enum {
+    FILE_BYTES_MAX = 64,
+    DIGITS = 16,
+    IDENTITY_BYTES_MAX = RESUME_FIELDS * (DIGITS + 1) + FOLLOW_MARK_TEXT_BYTES_MAX,
+    IDENTITY_MODE = 0600
+};
 
 static void warn_of_reuse(const struct resume *r, const char *what)
 {
@@ -37,40 +45,56 @@ static int open_identity(const struct resume *r, int flags)
 {
     char path[PATH_MAX + 1]; /* a name that is cut is still too long */
     (void)snprintf(path, sizeof path, "%s.identity", r->path);
-    const int fd = open(path, flags | O_NOFOLLOW | O_CLOEXEC, 0644);
+    const int fd = open(path, flags | O_NOFOLLOW | O_CLOEXEC, IDENTITY_MODE);
     /* One that another user has left is replaced, as the resume file is. */
     if (fd >= 0 || errno != EACCES || flags == O_RDONLY) return fd;
-    return unlink(path) < 0 && errno != ENOENT ? -1 : open(path, flags | O_EXCL | O_CLOEXEC, 0644);
+    return unlink(path) < 0 && errno != ENOENT
+               ? -1
+               : open(path, flags | O_EXCL | O_CLOEXEC, IDENTITY_MODE);
 }
 
-/* An identity that is absent or damaged stays unknown. 0.7.0 writes only five numbers, and leaves
- * ours after its newline. */
-static void read_identity(struct resume *r)
+/* An identity that is absent or damaged stays unknown. The line of 0.7.0 has only five numbers. */
+static void read_identity(struct resume *r, struct follow_mark *mark)
 {
-    uint8_t text[IDENTITY_BYTES];
+    uint8_t text[IDENTITY_BYTES_MAX];
     const int fd = open_identity(r, O_RDONLY);
-    const ssize_t count = fd < 0 ? 0 : read(fd, text, sizeof text) / (DIGITS + 1);
+    const ssize_t len = fd < 0 ? 0 : read(fd, text, sizeof text);
+    const ssize_t count = len / (DIGITS + 1);
     bool valid = count >= RESUME_AWAITED;
-    for (ssize_t i = 0; i < count && valid; i++) {
+    for (ssize_t i = 0; i < count && i < RESUME_FIELDS && valid; i++) {
         const struct bytes digits = bytes_of(text + i * (DIGITS + 1), DIGITS);
         valid = text_parse_uint(digits, 16, &r->identity[i], NULL) == 0;
         if (digits.data[DIGITS] == '\n') break;
     }
     if (!valid) memset(r->identity, 0, sizeof r->identity);
+    follow_mark_get(bytes_of(text, valid ? (size_t)len : 0), mark);
     if (fd >= 0) (void)close(fd);
 }
 
-/* Writes in place, which costs one sync instead of two. The line lies within one sector. */
-static int write_identity(const struct resume *r, struct errmsg *em)
+/* Writes in place, which costs one sync instead of two. The first line lies within one sector, and
+ * the second has a checksum. */
+static int store_identity(const struct resume *r, struct bytes text)
 {
-    char text[IDENTITY_BYTES + 1];
-    for (size_t i = 0; i < RESUME_FIELDS; i++)
-        (void)snprintf(text + i * (DIGITS + 1), DIGITS + 2, "%016" PRIx64 "%c", r->identity[i],
-                       i + 1 < RESUME_FIELDS ? ' ' : '\n');
     const int fd = open_identity(r, O_WRONLY | O_CREAT | O_DSYNC);
     if (fd < 0 && errno == EPERM) return 0; /* in a sticky directory; its revisions soon differ */
-    const int rc = fd < 0 ? err_from_errno(errno) : file_write_fd(fd, bytes_str(text));
-    if (fd >= 0) (void)close(fd);
+    if (fd < 0) return err_from_errno(errno);
+    if (!r->is_saved) (void)fchmod(fd, IDENTITY_MODE); /* another user's keeps its mode */
+    const int rc = file_write_fd(fd, text);
+    (void)close(fd);
+    return rc;
+}
+
+static int write_identity(const struct resume *r, struct errmsg *em)
+{
+    struct buf text;
+    int rc = 0;
+    buf_init(&text, &os_heap, IDENTITY_BYTES_MAX);
+    for (size_t i = 0; i < RESUME_FIELDS && rc == 0; i++)
+        rc = buf_printf(&text, "%016" PRIx64 "%c", r->identity[i],
+                        i + 1 < RESUME_FIELDS ? ' ' : '\n');
+    if (rc == 0) rc = follow_mark_put(&text, &r->mark);
+    if (rc == 0) rc = store_identity(r, buf_bytes(&text));
+    buf_deinit(&text);
     if (rc < 0) errmsg_set(em, "%s.identity: %s", r->path, err_text(rc));
     return rc;
 }
@@ -106,14 +130,19 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
     const int rc = read_revision(r, em);
     if (rc == 0 && r->revision > 0) {
         const uint64_t revision = (uint64_t)r->revision;
-        read_identity(r);
+        struct follow_mark mark;
+        read_identity(r, &mark);
         w->next = r->revision + 1;
         if ((revision == id[RESUME_OLD] || revision == id[RESUME_NEW]) &&
             (id[RESUME_REFUSED] == 0 || id[RESUME_REFUSED] == modified_ns(r))) {
             r->cluster_id = id[RESUME_CLUSTER];
             r->lineage = id[RESUME_LINEAGE];
             r->is_awaited = revision == id[RESUME_AWAITED];
-            if (range != id[RESUME_RANGE]) warn_of_reuse(r, "other keys");
+            if (range == id[RESUME_RANGE]) {
+                r->mark = mark;
+            } else {
+                warn_of_reuse(r, "other keys");
+            }
         }
     }
     id[RESUME_RANGE] = range;
@@ -144,9 +173,9 @@ int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revisio
     id[RESUME_OLD] = (uint64_t)r->revision;
     id[RESUME_NEW] = (uint64_t)revision;
     id[RESUME_REFUSED] = 0;
-    r->is_saved = true;
     (void)snprintf(text, sizeof text, "%" PRId64 "\n", revision);
     int rc = write_identity(r, em);
+    r->is_saved = true;
     if (rc == 0 && revision != r->revision)
         rc = file_write_atomic(os_disk(), r->path, bytes_str(text), 0644, em);
     if (rc == 0) r->revision = revision;

@@ -1,5 +1,5 @@
 /* The file of watch --resume-file: one decimal revision, the last one that was handled. Scripts may
- * replace it. Its cluster, lineage and range are in FILE.identity. One thread at a time. */
+ * replace it. Its cluster, lineage, range and last event are in FILE.identity. One thread at a time. */
 #ifndef FOLLOW_RESUME_H
 #define FOLLOW_RESUME_H
 
@@ -29,10 +29,11 @@ struct resume {
     /* Gets a warning that the file is used for other keys or another cluster than before. */
     void (*warn)(void *arg, const char *text);
     void *warn_arg;
-    int64_t revision;    /* in the file; 0: none yet */
-    uint64_t cluster_id; /* of the revision that was loaded; 0: unknown */
-    uint64_t lineage;    /* likewise */
-    bool is_awaited;     /* that cluster had not reached the revision that was loaded */
+    int64_t revision;        /* in the file; 0: none yet */
+    uint64_t cluster_id;     /* of the revision that was loaded; 0: unknown */
+    uint64_t lineage;        /* likewise */
+    bool is_awaited;         /* that cluster had not reached the revision that was loaded */
+    struct follow_mark mark; /* the caller sets it to each event that it has handled */
     /* private */
     uint64_t identity[RESUME_FIELDS];
     bool is_saved; /* this run has written the identity */
@@ -42,7 +43,7 @@ struct resume {
  * Errors, with `em`: E_INVAL it does not hold a revision; those of reading it. */
 int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em);
 
-/* Durably records `revision` of that cluster, if there is a file.
+/* Durably records `revision` of that cluster, and `mark`, if there is a file.
  * Errors, with `em`: those of writing. */
 int resume_save(struct resume *r, struct resume_cluster cluster, int64_t revision,
                 struct errmsg *em);

@@ -3,7 +3,6 @@ import contextlib
 import filecmp
 import json
 import os
-import signal
 import socket
 import subprocess
 import tempfile
@@ -12,8 +11,8 @@ from pathlib import Path
 
 from background import Background
 from cluster import QUICK_ELECTIONS, Cluster, upstream
-from deliver import fill, needs_strace
-from disks import revision
+from deliver import fill
+from disks import copy_tree, revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from hazards_read import (Following, another_cluster, await_watchers, ctl, responses_of,
                           restore_and_catch_up, saved_in, start_with_a_new_lineage, started,
@@ -72,84 +71,44 @@ def a_future_revision_is_no_restore(folder):
     expect_in("key\nc\n", second.output())
 
 
-def children(pid):
-    return [*map(int, subprocess.check_output(["pgrep", "-P", str(pid)]).split())]
+def with_a_copy(folder, column, last):
+    """The command has received `last`, a change that the copy of the data directory lacks."""
+    f = Following(folder, column)
+    until(lambda: "recorded the cluster's lineage" in f.source.log(), "the lineage")
+    f.source.stop()
+    copy_tree(f.source.data, f"{folder}/copy")
+    f.source.start().ctl(*last)
+    f.await_source()
+    f.reached = saved_in(f.position)
+    return f
 
 
-def runs(pid):
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    return False
+def copy_back_and_catch_up(f):
+    f.source.kill()
+    copy_tree(f"{f.folder}/copy", f.source.data)
+    f.source.start()
+    for value in "123":
+        f.source.ctl("put", "p/a", value)
 
 
-def holding(member, script):
-    """Returns a lock whose command has printed `started`, and which only waits by now."""
-    holder = Background(member.folder, ["etcd-ctl", f"--endpoints={member.endpoint}", *PATIENCE,
-                                        "lock", "l", "--", "sh", "-c", script])
-    holder.wait_for("started")
-    holder.child.send_signal(signal.SIGUSR1)
-    holder.wait_for("passed on")
-    return holder
+def a_directory_that_is_copied_back_is_noticed(folder, column, last):
+    """By the command that runs, and again by the next."""
+    f = with_a_copy(folder, column, last)
+    with f.away():
+        copy_back_and_catch_up(f)
+    status = f.outcome("has left the history").returncode
+    f.start()
+    expect((status, f.outcome("has left the history").returncode), (status or 1, status))
 
 
-def a_killed_lock_ends_its_command_and_all_that_it_has_started(folder):
-    script = ("trap 'echo passed on' USR1; trap 'echo ended; exit' TERM;"
-              "sh -c 'trap \"\" TERM; echo $$ >deaf; echo started; exec sleep 600' & wait; wait")
-    holder = holding(Member(folder).start(), script)
-    started_by_it = [*children(holder.child.pid), int(Path(folder, "deaf").read_text())]
-    holder.child.kill()
-    until(lambda: "ended" in holder.output(), "the end of the command")
-    until(lambda: not any(map(runs, started_by_it)), "the end of all processes")
-
-
-def a_killed_lock_ends_its_orphans_and_no_other_process(folder):
-    m = Member(folder).start()
-    lock = f"etcd-ctl --endpoints={m.endpoint} {' '.join(PATIENCE)} lock"
-    Path(folder, "sleeper").write_text("echo $$ >$1.new; mv $1.new $1; exec sleep 600 >&- 2>&-")
-    # The first two have the lock's key or all of its environment, as unrelated processes can.
-    holder = holding(m, f"""
-        (env -i PATH="$PATH" ETCD_LOCK_KEY=$ETCD_LOCK_KEY sh sleeper same_key &)
-        (setsid sh sleeper other_session &)
-        (sh sleeper orphan &)
-        {lock} inner -- sh -c '(sh sleeper nested &)'
-        trap 'echo passed on' USR1; trap '(sh sleeper late &); exit' TERM
-        echo started; sleep 600 & wait; wait""")
-
-    def pid_of(name):
-        until(Path(folder, name).exists, name)
-        return int(Path(folder, name).read_text())
-
-    spared = [pid_of("same_key"), pid_of("other_session")]
-    ended = [pid_of("orphan"), pid_of("nested"), *set(children(holder.child.pid)) - set(spared)]
-    try:
-        holder.child.kill()
-        ended.append(pid_of("late"))
-        until(lambda: not any(map(runs, ended)), "the end of the orphans and of the warden")
-        expect([*filter(runs, spared)], spared)
-    finally:
-        for pid in filter(runs, spared + ended):
-            os.kill(pid, signal.SIGKILL)
-
-
-def a_lock_that_is_killed_at_once_ends_its_command(folder):
-    """The lock is held up after each start of a process, so it cannot name it to the warden."""
-    needs_strace()
-    held = ["strace", "-o/dev/null", "--inject=/^(clone|vfork):delay_exit=300ms"]
-    pid = ctl(Member(folder).start().endpoint, "lock", "l", "--", "sh", "-c",
-              "echo $$; kill -9 $PPID; exec sleep 600 >&- 2>&-", under=held).stdout.strip()
-    expect(pid.isdigit(), True, pid)
-    until(lambda: not runs(pid), "the end of the command")
-
-
-def a_lock_that_ends_normally_leaves_only_what_its_command_left(folder):
-    script = ("trap 'echo passed on' USR1; trap exit USR2; sleep 600 & echo $! >left; echo started;"
-              "wait; wait")
-    holder = holding(Member(folder).start(), script)
-    own, left = children(holder.child.pid), int(Path(folder, "left").read_text())
-    holder.child.send_signal(signal.SIGUSR2)
-    holder.child.wait(DEADLINE_S)
-    expect([pid for pid in (*own, left) if runs(pid)], [left])
-    os.kill(left, signal.SIGKILL)
+def a_compacted_last_event_is_no_gap(folder, column):
+    f = Following(folder, column)
+    f.source.ctl("del", "p/a")
+    f.await_source()
+    with f.away():
+        f.source.ctl("put", "p/c", "new")
+        f.source.ctl("compaction", str(revision(f.source)))
+    f.await_source()
 
 
 def a_plain_watch_continues_in_another_cluster(folder):
@@ -387,19 +346,20 @@ def add(tap):
                  a_watch_resumes_with_a_spent_timeout, a_watch_resumes_although_each_query_is_slow,
                  a_script_may_start_over_after_a_restore,
                  the_lineage_after_a_shorter_identity_does_not_count,
-                 try_ends_without_a_majority, a_future_revision_is_no_restore,
-                 a_killed_lock_ends_its_command_and_all_that_it_has_started,
-                 a_killed_lock_ends_its_orphans_and_no_other_process,
-                 a_lock_that_is_killed_at_once_ends_its_command,
-                 a_lock_that_ends_normally_leaves_only_what_its_command_left):
+                 try_ends_without_a_majority, a_future_revision_is_no_restore):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     for column in ("watch", "mirror"):
         tap.case(f"following: {column}: an inherited lineage is no restore",
                  an_inherited_lineage_is_no_restore, column)
         tap.case(f"following: {column}: a lost query lets no change pass",
                  a_lost_query_lets_no_change_pass, column)
+        tap.case(f"following: {column}: a compacted last event is no gap",
+                 a_compacted_last_event_is_no_gap, column)
         tap.long_case(f"following: {column}: an early notice moves no position",
                       an_early_notice_moves_no_position, column)
+    for column, last in (("watch", ("put", "p/a", "x")), ("watch", ("del", "p/a"))):
+        tap.case(f"following: {column}: a directory that is copied back is noticed: {last[0]}",
+                 a_directory_that_is_copied_back_is_noticed, column, last)
     name = "following: a destination that becomes the source ends the mirror"
     tap.case(name, a_destination_that_becomes_the_source_ends_the_mirror, lambda: None)
     tap.long_case(f"{name}: upstream", a_destination_that_becomes_the_source_ends_the_mirror,

@@ -1,0 +1,144 @@
+/* The mark of the last event: which reads it needs, how they are judged, and its line of text. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "follow/mark.h"
+#include "os/heap.h"
+#include "pb/pack.h"
+
+static const char FIRST_LINE[] = "first\n";
+
+static Mvccpb__KeyValue sample(void)
+{
+    return (Mvccpb__KeyValue){PB_BASE(mvccpb__key_value),
+                              .key = pb_binary(bytes_of("k\n\0", 3)),
+                              .value = pb_binary(bytes_str("value")),
+                              .create_revision = 3,
+                              .mod_revision = 9,
+                              .version = 2,
+                              .lease = 7};
+}
+
+static struct follow_mark mark_of(Mvccpb__KeyValue kv, Mvccpb__Event__EventType type)
+{
+    struct follow_mark m = {0};
+    follow_mark_event(&m, &(Mvccpb__Event){PB_BASE(mvccpb__event), .type = type, .kv = &kv});
+    return m;
+}
+
+static bool agrees(const struct follow_mark *m, unsigned step, Mvccpb__KeyValue *kv)
+{
+    const Etcdserverpb__RangeResponse r = {PB_BASE(etcdserverpb__range_response), .kvs = &kv,
+                                           .n_kvs = kv != NULL, .count = kv != NULL};
+    return follow_mark_agrees(m, step, &r);
+}
+
+static void a_put_must_be_the_same_in_every_field(void **state)
+{
+    Mvccpb__KeyValue same = sample();
+    Mvccpb__KeyValue others[] = {same, same, same, same, same};
+    const struct follow_mark m = mark_of(same, MVCCPB__EVENT__EVENT_TYPE__PUT);
+    Etcdserverpb__RangeRequest request;
+    assert_true(follow_mark_read(&m, 0, &request));
+    assert_int_equal(request.revision, 9);
+    assert_false(request.count_only);
+    assert_true(bytes_eq(bytes_of(request.key.data, request.key.len), bytes_of("k\n\0", 3)));
+    assert_false(follow_mark_read(&m, 1, &request));
+    assert_true(agrees(&m, 0, &same));
+    assert_false(agrees(&m, 0, NULL));
+    others[0].value = pb_binary(bytes_str("other"));
+    others[1].create_revision++;
+    others[2].mod_revision--;
+    others[3].version++;
+    others[4].lease = 0;
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++)
+        assert_false(agrees(&m, 0, &others[i]));
+}
+
+static void a_deleted_key_must_vanish_at_that_revision(void **state)
+{
+    Mvccpb__KeyValue kv = sample();
+    const struct follow_mark m = mark_of(kv, MVCCPB__EVENT__EVENT_TYPE__DELETE);
+    Etcdserverpb__RangeRequest request;
+    for (unsigned step = 0; step < FOLLOW_MARK_READS_MAX; step++) {
+        assert_true(follow_mark_read(&m, step, &request));
+        assert_int_equal(request.revision, 9 - step);
+        assert_int_equal(agrees(&m, step, &kv), step == 1);
+        assert_int_equal(agrees(&m, step, NULL), step == 0);
+    }
+    assert_false(follow_mark_read(&m, FOLLOW_MARK_READS_MAX, &request));
+    assert_false(follow_mark_read(&(struct follow_mark){0}, 0, &request));
+}
+
+static void a_key_above_the_limit_keeps_the_earlier_mark(void **state)
+{
+    static const uint8_t KEY[FOLLOW_MARK_KEY_BYTES_MAX + 1];
+    struct follow_mark m = {0};
+    struct pb_kv kv = {.key = bytes_of(KEY, sizeof KEY - 1), .mod_revision = 5};
+    follow_mark_set(&m, &kv, false);
+    kv = (struct pb_kv){.key = bytes_of(KEY, sizeof KEY), .mod_revision = 6};
+    follow_mark_set(&m, &kv, false);
+    assert_int_equal(m.revision, 5);
+}
+
+static struct buf text_of(const struct follow_mark *m)
+{
+    struct buf text;
+    buf_init(&text, &os_heap, sizeof FIRST_LINE + FOLLOW_MARK_TEXT_BYTES_MAX);
+    assert_int_equal(buf_put_str(&text, FIRST_LINE), 0);
+    assert_int_equal(follow_mark_put(&text, m), 0);
+    return text;
+}
+
+static void the_line_gives_the_mark_back(void **state)
+{
+    const struct follow_mark marks[] = {
+        mark_of(sample(), MVCCPB__EVENT__EVENT_TYPE__PUT),
+        mark_of(sample(), MVCCPB__EVENT__EVENT_TYPE__DELETE),
+        {.revision = INT64_MAX, .digest = UINT32_MAX, .key_len = FOLLOW_MARK_KEY_BYTES_MAX},
+        {.revision = 0}};
+    for (const struct follow_mark *m = marks; m < marks + sizeof marks / sizeof *marks; m++) {
+        struct follow_mark got = {.revision = 1};
+        struct buf text = text_of(m);
+        assert_int_equal(buf_put_str(&text, "old tail\n"), 0);
+        follow_mark_get(buf_bytes(&text), &got);
+        assert_int_equal(got.revision, m->revision);
+        assert_int_equal(got.deleted, m->deleted);
+        assert_int_equal(got.digest, m->digest);
+        assert_true(bytes_eq(bytes_of(got.key, got.key_len), bytes_of(m->key, m->key_len)));
+        buf_deinit(&text);
+    }
+}
+
+static void a_changed_or_truncated_file_has_no_mark(void **state)
+{
+    const struct follow_mark m = mark_of(sample(), MVCCPB__EVENT__EVENT_TYPE__PUT);
+    struct buf text = text_of(&m);
+    for (size_t i = 0; i < text.len; i++) {
+        struct follow_mark got = m;
+        follow_mark_get(bytes_of(text.data, i), &got);
+        assert_int_equal(got.revision, 0);
+        got = m;
+        text.data[i] ^= 1;
+        follow_mark_get(buf_bytes(&text), &got);
+        text.data[i] ^= 1;
+        assert_int_equal(got.revision, 0);
+    }
+    buf_deinit(&text);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_put_must_be_the_same_in_every_field),
+        cmocka_unit_test(a_deleted_key_must_vanish_at_that_revision),
+        cmocka_unit_test(a_key_above_the_limit_keeps_the_earlier_mark),
+        cmocka_unit_test(the_line_gives_the_mark_back),
+        cmocka_unit_test(a_changed_or_truncated_file_has_no_mark),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
