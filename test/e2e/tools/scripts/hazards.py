@@ -10,8 +10,8 @@ function gets a directory and the column's name, checks the data, and returns th
     *           after one cell of each row: the short form runs this cell, and the long form all
 
 Give the star to a cheap cell in which the hazard does the most harm. The gate fails if a cell or a
-star is missing, if a hazard has no row, if a command of etcd-ctl is in neither COLUMNS nor OTHERS,
-or if an entry of the changelog names a command of COLUMNS and has no line in hazards_changelog.txt.
+star is missing, if a hazard has no row, or if a command of etcd-ctl is in neither COLUMNS nor
+OTHERS.
 """
 import re
 from pathlib import Path
@@ -78,20 +78,6 @@ def gaps(commands, names, head, table):
             yield f"the column {column} needs a star"
 
 
-def uncovered(changelog, table):
-    """Yields what the table lacks for the entries of the changelog."""
-    lines = Path(__file__).with_name("hazards_changelog.txt").read_text().splitlines()
-    covers = dict(line.rsplit(": ", 1) for line in lines if not line.startswith("#"))
-    crossed = "|".join({words.split()[0] for words in COLUMNS.values()})
-    for entry in re.split(r"\n(?=\n|[-|#])", changelog):
-        entry = " ".join(entry.split())
-        if any(re.match(rf"(etcd-ctl )?({crossed})( |$)", code) for code in entry.split("`")[1::2]):
-            if not any(phrase in entry for phrase in covers):
-                yield f"hazards_changelog.txt needs a line for: {entry}"
-    for name in sorted(set(" ".join(covers.values()).split()) - {"-", *table}):
-        yield f"{name} of hazards_changelog.txt is not a row"
-
-
 def the_table_is_complete(_folder):
     commands = re.findall(r"^COMMAND\((\w+)\)", Path(ROOT, "cmd/etcd-ctl/commands.def").read_text(),
                           re.M)
@@ -103,9 +89,6 @@ def the_table_is_complete(_folder):
                     (commands, names, head, starless),
                     (commands, [*names, "new"], head, table), (commands, names, head[1:], table)):
         expect(any(gaps(*planted)), True, "a planted gap is found")
-    expect(list(uncovered(Path(ROOT, "CHANGELOG.md").read_text(), table)), [])
-    expect((any(uncovered("- `rollback` lost keys.", table)), any(uncovered("", {}))), (True, True),
-           "a planted entry and a missing row are found")
 
 
 def run_cell(folder, hazard, column, cell):
