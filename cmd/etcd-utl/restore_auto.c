@@ -8,6 +8,7 @@
 #include "backup/receipt.h"
 #include "backup/revision.h"
 #include "base/err.h"
+#include "base/long_revision.h"
 #include "os/file_util.h"
 #include "os/heap.h"
 #include "os/rand.h"
@@ -103,7 +104,7 @@ int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_
     const int64_t saved = highest_saved(s);
     const int64_t highest = saved > latest ? saved : latest;
     const struct backup_revision next = backup_revision_after(highest, now_ms);
-    const bool is_long = highest >= BACKUP_REVISION_LONG;
+    const bool is_long = highest >= LONG_REVISION;
     if (next.way >= BACKUP_REVISION_BEYOND_LIMIT) {
         errmsg_set(em,
                    "--bump-revision auto cannot stay below %s at %s, after revision %" PRId64
@@ -114,7 +115,7 @@ int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_
     if (is_long)
         cli_printf(&s->u->err,
                    "warning: the new revision stays above a backup's %" PRId64
-                   ", which " BACKUP_REVISION_LONG_TEXT "\n",
+                   ", which " LONG_REVISION_TEXT "\n",
                    highest);
     *out = next.revision;
     if (next.way == BACKUP_REVISION_BY_CLOCK) return 0;

@@ -100,8 +100,10 @@ static void read_metrics(struct bytes text)
 {
     struct metrics metrics;
     metrics_init(&metrics);
-    if (buf_put_bytes(&metrics.text, text) == 0 && buf_put_u8(&metrics.text, 0) == 0)
-        (void)metrics_at_rank(&metrics, "a_bucket", metrics_sum(&metrics, "a_count", "") / 2);
+    if (buf_put_bytes(&metrics.text, text) == 0 && buf_put_u8(&metrics.text, 0) == 0) {
+        const struct bytes ended = buf_bytes(&metrics.text);
+        (void)prom_at_rank(ended, "a_bucket", prom_sum(ended, "a_count", "") / 2);
+    }
     metrics_deinit(&metrics);
 }
 

@@ -2,10 +2,10 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "../survey/links.h"
 #include "../survey/survey.h"
 #include "backup/receipt.h"
 #include "base/err.h"
+#include "diagnosis/links.h"
 #include "os/disk.h"
 #include "os/file_util.h"
 #include "os/heap.h"
@@ -35,7 +35,7 @@ static int read_receipt(const char *given, struct backup_receipt *out, struct er
 
 static void read_from(void *arg, struct probe *p, size_t index)
 {
-    if (probe_read(p) == E_NOT_SUPPORTED_FOR_LEARNER) errmsg_set(&p->why, "it is a learner");
+    if (probe_read(p) == E_NOT_SUPPORTED_FOR_LEARNER) errmsg_set(&p->facts.why, "it is a learner");
     probe_fetch_metrics(p);
 }
 
@@ -44,19 +44,21 @@ enum verdict { SERVES, WAITS, SILENT, REFUSES, OTHER, SPLIT, VERDICTS };
 /* A login stalls at a member that runs without a majority. */
 static enum verdict judge_without_status(const struct probe *p)
 {
-    if (p->split_off != NULL) return SPLIT;
-    if (p->rc == E_AUTH_FAILED || p->rc == E_USER_EMPTY || p->rc == E_PERMISSION_DENIED)
+    if (p->facts.split_off != NULL) return SPLIT;
+    if (p->facts.rc == E_AUTH_FAILED || p->facts.rc == E_USER_EMPTY ||
+        p->facts.rc == E_PERMISSION_DENIED)
         return REFUSES;
-    return p->rc == 0 || p->login_stalls ? OTHER : SILENT;
+    return p->facts.rc == 0 || p->facts.login_stalls ? OTHER : SILENT;
 }
 
 /* With the old token, only the revision tells the old cluster from the new one. */
 static enum verdict judge(struct probe *p, const struct backup_receipt *r)
 {
-    if (p->status == NULL) return judge_without_status(p);
-    if (p->status->header->revision >= (int64_t)r->revision) return p->serves ? SERVES : WAITS;
-    errmsg_set(&p->why, "its revision %" PRId64 " is below the restore's",
-               p->status->header->revision);
+    if (p->facts.status == NULL) return judge_without_status(p);
+    if (p->facts.status->header->revision >= (int64_t)r->revision)
+        return p->facts.serves ? SERVES : WAITS;
+    errmsg_set(&p->facts.why, "its revision %" PRId64 " is below the restore's",
+               p->facts.status->header->revision);
     return OTHER;
 }
 
@@ -79,12 +81,12 @@ static void print_endpoints(struct cli_out *out, const struct survey *s,
         [SPLIT] = "serves as a separate cluster"};
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->endpoint[0] == '\0') continue;
+        if (p->facts.endpoint[0] == '\0') continue;
         const enum verdict v = judge(p, r);
         t->endpoints[v]++;
-        t->unlisted += v == SILENT && p->id == 0;
-        cli_printf_visible(out, "%s %s%s%s\n", p->endpoint, TEXTS[v], v == SERVES ? "" : ": ",
-                           v == SERVES ? "" : p->why.text);
+        t->unlisted += v == SILENT && p->facts.id == 0;
+        cli_printf_visible(out, "%s %s%s%s\n", p->facts.endpoint, TEXTS[v], v == SERVES ? "" : ": ",
+                           v == SERVES ? "" : p->facts.why.text);
     }
 }
 
@@ -92,17 +94,18 @@ static void print_endpoints(struct cli_out *out, const struct survey *s,
 static void print_members(struct cli_out *out, const struct survey *s,
                           const struct backup_receipt *r, struct tally *t)
 {
+    const struct diagnosis_cluster facts = survey_facts(s);
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
         struct errmsg why = {""};
-        if (p->id == 0) continue;
-        const bool missed = links_miss(s, p, &why);
-        const char *state = p->status == NULL && !missed ? "is absent" : "does not serve";
-        if (p->status != NULL && judge(p, r) == SERVES) state = "serves";
-        t->voters += !p->learner;
+        if (p->facts.id == 0) continue;
+        const bool missed = diagnosis_links_miss(&facts, &p->facts, &why);
+        const char *state = p->facts.status == NULL && !missed ? "is absent" : "does not serve";
+        if (p->facts.status != NULL && judge(p, r) == SERVES) state = "serves";
+        t->voters += !p->facts.learner;
         t->unreached += missed;
-        cli_printf_visible(out, "%s %s %s%s%s\n", p->learner ? "Learner" : "Voter", p->name, state,
-                           missed ? "; " : "", why.text);
+        cli_printf_visible(out, "%s %s %s%s%s\n", p->facts.learner ? "Learner" : "Voter",
+                           p->facts.name, state, missed ? "; " : "", why.text);
     }
 }
 
@@ -136,7 +139,8 @@ static int conclude(const struct survey *s, const struct backup_receipt *r, cons
     if (t->unreached > 0 && has_majority(t))
         return cli_fail(em, CLI_ERROR,
                         "the cluster serves, but may not survive a failure, since a member cannot "
-                        "be reached by its peers; " LINKS_ADVICE "; then repeat only this command");
+                        "be reached by its peers; " DIAGNOSIS_LINKS_ADVICE
+                        "; then repeat only this command");
     /* Without the list, the survey cannot tell that two endpoints are one member. */
     if (has_majority(t) && s->has_members) return CLI_OK;
     /* Members that have never reached a majority are silent, so the cause is not known here. */
@@ -192,7 +196,7 @@ int ctl_snapshot_confirm(void *arg, struct cli_call *call, struct errmsg *em)
     s.diagnoses_logins = true;
     if (status == CLI_OK) status = survey_refresh(&s, em);
     if (status == CLI_OK) survey_each(&s, read_from, NULL);
-    if (status == CLI_OK) links_await(&s, ctl->globals.command_timeout_ns);
+    if (status == CLI_OK) survey_await_links(&s, ctl->globals.command_timeout_ns);
     if (status == CLI_OK) status = report(&ctl->out, &s, &receipt, em);
     survey_deinit(&s);
     return status;

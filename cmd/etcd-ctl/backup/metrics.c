@@ -32,7 +32,7 @@ static double last_success_s(const struct backup_run *b)
     metrics_init(&old);
     if (file_read_all(b->dir.disk, cli_text(b->v->metrics_file), &old.text, NULL) == 0 &&
         buf_put_u8(&old.text, 0) == 0)
-        seconds = metrics_sum(&old, LAST_SUCCESS, "");
+        seconds = prom_sum(buf_bytes(&old.text), LAST_SUCCESS, "");
     metrics_deinit(&old);
     return seconds;
 }

@@ -20,13 +20,13 @@ enum attempt { SAVED, MEMBER_FAILED, HOPELESS };
 struct taking {
     struct backup_run *b;
     struct survey survey;
-    struct probe *ranked[SURVEY_PROBES_MAX]; /* possible sources, the best first */
+    struct probe *ranked[DIAGNOSIS_MEMBERS_MAX]; /* possible sources, the best first */
     size_t count;
 };
 
 static const char *label(const struct probe *p)
 {
-    return p->endpoint[0] != '\0' ? p->endpoint : p->name;
+    return p->facts.endpoint[0] != '\0' ? p->facts.endpoint : p->facts.name;
 }
 
 /* --- the members ------------------------------------------------------------------------------ */
@@ -35,10 +35,11 @@ static bool is_corrupt(struct probe *p)
 {
     struct errmsg ignored = {""};
     const Etcdserverpb__AlarmResponse *alarms =
-        p->status->n_errors > 0 ? ctl_alarms(p->ctl, PROBE_RPC(p), &ignored) : NULL;
+        p->facts.status->n_errors > 0 ? ctl_alarms(p->ctl, PROBE_RPC(p), &ignored) : NULL;
     for (size_t i = 0; alarms != NULL && i < alarms->n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms->alarms[i];
-        if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && a->memberid == p->id) return true;
+        if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && a->memberid == p->facts.id)
+            return true;
     }
     return false;
 }
@@ -46,29 +47,29 @@ static bool is_corrupt(struct probe *p)
 /* Such a member serves no linearizable read, but may hold the last copy of the data. */
 static bool is_last_resort(const struct probe *p)
 {
-    return probe_has_reason(p, HEALTH_FILES_GONE) && !probe_is_closed(p);
+    return diagnosis_has_reason(&p->facts, HEALTH_FILES_GONE) && !diagnosis_is_closed(&p->facts);
 }
 
 /* After a linearizable read, a member has every write that was acknowledged before it. */
 static void examine(void *arg, struct probe *p, size_t index)
 {
     if (is_last_resort(p)) return;
-    if (p->status->islearner) errmsg_set(&p->why, "it is a learner");
+    if (p->facts.status->islearner) errmsg_set(&p->facts.why, "it is a learner");
     probe_read(p);
-    if (!p->serves || !is_corrupt(p)) return;
-    errmsg_set(&p->why, "it has a CORRUPT alarm");
-    p->serves = false;
+    if (!p->facts.serves || !is_corrupt(p)) return;
+    errmsg_set(&p->facts.why, "it has a CORRUPT alarm");
+    p->facts.serves = false;
 }
 
 /* Those that serve first; then by fewer problems, followers, and more applied entries. */
 static int by_rank(const void *a, const void *b)
 {
-    const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->status;
-    const Etcdserverpb__StatusResponse *y = (*(struct probe *const *)b)->status;
+    const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->facts.status;
+    const Etcdserverpb__StatusResponse *y = (*(struct probe *const *)b)->facts.status;
     const bool x_leads = x->leader == x->header->member_id;
     const bool y_leads = y->leader == y->header->member_id;
-    const bool x_serves = (*(struct probe *const *)a)->serves;
-    if (x_serves != (*(struct probe *const *)b)->serves) return x_serves ? -1 : 1;
+    const bool x_serves = (*(struct probe *const *)a)->facts.serves;
+    if (x_serves != (*(struct probe *const *)b)->facts.serves) return x_serves ? -1 : 1;
     if (x->n_errors != y->n_errors) return x->n_errors < y->n_errors ? -1 : 1;
     if (x_leads != y_leads) return x_leads ? 1 : -1;
     return (x->raftappliedindex < y->raftappliedindex) -
@@ -84,13 +85,13 @@ static int rank_members(struct taking *t, struct errmsg *em)
     survey_each(s, examine, NULL);
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->foreign && probe_is_given(p))
+        if (p->facts.foreign && probe_is_given(p))
             return cli_fail(em, CLI_ERROR, "%s: %s; give the endpoints of one cluster", label(p),
-                            p->why.text);
-        const bool usable = p->serves || (p->status != NULL && is_last_resort(p));
+                            p->facts.why.text);
+        const bool usable = p->facts.serves || (p->facts.status != NULL && is_last_resort(p));
         if (usable) t->ranked[t->count++] = p;
-        if (!usable && (probe_is_given(p) || p->split_off != NULL))
-            cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), p->why.text);
+        if (!usable && (probe_is_given(p) || p->facts.split_off != NULL))
+            cli_warn(&t->b->ctl->err, "skipping %s: %s", label(p), p->facts.why.text);
     }
     qsort(t->ranked, t->count, sizeof *t->ranked, by_rank);
     return CLI_OK;
@@ -112,7 +113,7 @@ static const Etcdserverpb__HashKVResponse *hash_of(const struct backup_run *b, s
     if (h == NULL) return NULL;
     /* Before 3.6 the response does not name its revision. */
     int64_t hashed = h->hash_revision != 0 ? h->hash_revision : revision;
-    if (h->header == NULL || h->header->member_id != p->id) {
+    if (h->header == NULL || h->header->member_id != p->facts.id) {
         errmsg_set(why, "another member has responded at its address");
     } else if (hashed != c->revision || h->compact_revision != c->compact_revision) {
         errmsg_set(why, "its hash covers other revisions, because of a compaction");
@@ -127,8 +128,8 @@ static const Etcdserverpb__HashKVResponse *ask(const struct backup_run *b, struc
 {
     const struct backup_content *c = &b->manifest.content;
     probe_read(p);
-    *why = p->why;
-    if (!p->serves) return NULL;
+    *why = p->facts.why;
+    if (!p->facts.serves) return NULL;
     const Etcdserverpb__HashKVResponse *h = hash_of(b, p, c->revision, why);
     /* The compacted revision itself can only be hashed as the current one. */
     return h == NULL && c->revision == c->compact_revision ? hash_of(b, p, 0, why) : h;
@@ -140,7 +141,7 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
     struct errmsg why = {"no other member is healthy"};
     for (size_t i = 0; i < t->count; i++) {
         struct probe *p = t->ranked[i];
-        if (p->id == source->id || !p->serves) continue;
+        if (p->facts.id == source->facts.id || !p->facts.serves) continue;
         const Etcdserverpb__HashKVResponse *h = ask(t->b, p, &why);
         errmsg_prefix(&why, "%s", label(p));
         if (h == NULL) continue;
@@ -152,7 +153,7 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
                             "see \"The members' data differs\" in troubleshooting.md",
                             m->content.revision, m->content.hash, label(source), h->hash, label(p));
         m->confirmed = true;
-        m->confirmed_by = p->id;
+        m->confirmed_by = p->facts.id;
         return CLI_OK;
     }
     if (t->survey.count > 1)
@@ -166,11 +167,12 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
  * it would never be deleted. Only a metric tells such a member from one that will have none. */
 static void await_lineage(struct probe *p)
 {
-    struct metrics_sample sample;
+    struct prom_sample sample;
     size_t at = 0;
     probe_fetch_metrics(p);
-    if (!metrics_next(&p->metrics, "etcd_server_other_history_peers", &at, &sample)) return;
-    for (int i = 0; i < LINEAGE_POLLS_MAX && p->status->historyid == 0 && p->rc == 0; i++) {
+    if (!prom_next(p->facts.metrics, "etcd_server_other_history_peers", &at, &sample)) return;
+    for (int i = 0; i < LINEAGE_POLLS_MAX && p->facts.status->historyid == 0 && p->facts.rc == 0;
+         i++) {
         (void)nanosleep(&(struct timespec){.tv_nsec = LINEAGE_POLL_NS}, NULL);
         probe_update_status(p);
     }
@@ -179,11 +181,11 @@ static void await_lineage(struct probe *p)
 /* In a mixed cluster only some members know the lineage. */
 static uint64_t lineage_of(const struct taking *t, struct probe *source)
 {
-    uint64_t id = source->status->historyid;
+    uint64_t id = source->facts.status->historyid;
     for (size_t i = 0; i < t->count && id == 0; i++)
-        id = t->ranked[i]->status->historyid;
+        id = t->ranked[i]->facts.status->historyid;
     if (id == 0) await_lineage(source);
-    return id != 0 ? id : source->status->historyid;
+    return id != 0 ? id : source->facts.status->historyid;
 }
 
 static void describe(struct taking *t, struct probe *p)
@@ -191,8 +193,8 @@ static void describe(struct taking *t, struct probe *p)
     struct backup_manifest *m = &t->b->manifest;
     m->cluster_id = t->survey.cluster_id;
     m->lineage_id = lineage_of(t, p);
-    m->member_id = p->id;
-    (void)snprintf(m->server_version, sizeof m->server_version, "%s", p->status->version);
+    m->member_id = p->facts.id;
+    (void)snprintf(m->server_version, sizeof m->server_version, "%s", p->facts.status->version);
     backup_moment_now(&m->taken);
 }
 
@@ -218,9 +220,9 @@ static enum attempt save_from(struct taking *t, struct probe *p, int fd, struct 
         errmsg_prefix(em, "cannot verify the snapshot");
         return MEMBER_FAILED;
     }
-    if (b->manifest.content.revision >= p->status->header->revision) return SAVED;
+    if (b->manifest.content.revision >= p->facts.status->header->revision) return SAVED;
     errmsg_set(em, "the snapshot has revision %" PRId64 ", but the member was at %" PRId64,
-               b->manifest.content.revision, p->status->header->revision);
+               b->manifest.content.revision, p->facts.status->header->revision);
     return MEMBER_FAILED;
 }
 
@@ -228,8 +230,8 @@ static int fail_without_source(const struct taking *t, struct errmsg *em)
 {
     for (size_t i = 0; i < t->survey.count; i++) {
         const struct probe *p = t->survey.probes[i];
-        if (p->rc != E_AUTH_FAILED) continue;
-        return ctl_fail_as(t->b->ctl, CLI_BAD_CONNECTION, p->rc, em);
+        if (p->facts.rc != E_AUTH_FAILED) continue;
+        return ctl_fail_as(t->b->ctl, CLI_BAD_CONNECTION, p->facts.rc, em);
     }
     return cli_fail(em, CLI_BAD_CONNECTION,
                     "no endpoint is healthy and current; run `doctor`, or `snapshot save` to save "
@@ -244,13 +246,13 @@ static int save_from_best(struct taking *t, int fd, struct errmsg *em)
         struct errmsg why = {""};
         if (!probe_is_given(p)) continue;
         enum attempt outcome = save_from(t, p, fd, &why);
-        if (outcome == SAVED && !p->serves)
+        if (outcome == SAVED && !p->facts.serves)
             cli_warn(&t->b->ctl->err,
                      "the files of %s are gone, so the backup lacks any write that the other "
                      "members have taken since; run `doctor`",
                      label(p));
         if (outcome == SAVED) return confirm(t, p, em);
-        p->serves = false;
+        p->facts.serves = false;
         if (outcome == HOPELESS)
             return cli_fail(em, CLI_ERROR,
                             "%s; free enough space there for the whole snapshot, or set TMPDIR",

@@ -1,55 +1,20 @@
 /* doctor: runs the checks once, and prints their findings. */
 #include <string.h>
 
+#include "base/err.h"
 #include "doctor.h"
 #include "os/heap.h"
 
-enum {
-    FINDINGS_MAX = (32 + SURVEY_PROBES_MAX) * SURVEY_PROBES_MAX,
-    EXIT_WARNINGS = 1,
-    EXIT_BROKEN = 2
-};
+enum { EXIT_WARNINGS = 1, EXIT_BROKEN = 2 };
 
 static const struct {
     const char *name;
     const char *verdict; /* of a report whose worst finding has this severity */
     int exit_code;
-} SEVERITIES[] = {[DOCTOR_OK] = {"ok", "healthy", CLI_OK},
-                  [DOCTOR_SKIPPED] = {"skipped", "healthy", CLI_OK},
-                  [DOCTOR_WARNING] = {"warning", "warnings", EXIT_WARNINGS},
-                  [DOCTOR_BROKEN] = {"broken", "broken", EXIT_BROKEN}};
-
-/* The entry of doc/troubleshooting.md for the problems that each check finds. */
-static const struct {
-    const char *check;
-    const char *entry;
-} ENTRIES[] = {
-    {"reachability", "a-member-is-down"},
-    {"leader", "there-is-no-leader"},
-    {"versions", "members-run-different-versions"},
-    {"raft-lag", "a-member-lags-behind"},
-    {"history", "members-have-diverged"},
-    {"hashes", "the-members-data-differs"},
-    {"auth-revision", "the-auth-revisions-differ"},
-    {"alarms", "an-alarm-is-active"},
-    {"condition", "a-member-has-stepped-aside"},
-    {"quota", "the-quota-is-full"},
-    {"memory", "memory-is-short"},
-    {"reclaimable", "the-store-is-mostly-free-pages"},
-    {"sync-latency", "requests-are-slow-or-the-leader-keeps-changing"},
-    {"peer-urls", "nothing-listens-at-a-peer-url"},
-    {"peer-latency", "requests-are-slow-or-the-leader-keeps-changing"},
-    {"certificates", "a-certificate-expires"},
-    {"member-list", "the-member-lists-differ"},
-};
-
-static void print_entry(struct cli_out *out, const char *check)
-{
-    for (size_t i = 0; i < sizeof ENTRIES / sizeof *ENTRIES; i++) {
-        if (strcmp(ENTRIES[i].check, check) == 0)
-            cli_printf(out, "%-8s see: troubleshooting.md#%s\n", "", ENTRIES[i].entry);
-    }
-}
+} SEVERITIES[] = {[DIAGNOSIS_OK] = {"ok", "healthy", CLI_OK},
+                  [DIAGNOSIS_SKIPPED] = {"skipped", "healthy", CLI_OK},
+                  [DIAGNOSIS_WARNING] = {"warning", "warnings", EXIT_WARNINGS},
+                  [DIAGNOSIS_BROKEN] = {"broken", "broken", EXIT_BROKEN}};
 
 /* Scripts know the check of lineages as "history", so the JSON formats keep that name. */
 static const char *shown_name(const char *check)
@@ -57,9 +22,9 @@ static const char *shown_name(const char *check)
     return strcmp(check, "history") == 0 ? "lineage" : check;
 }
 
-static void print_text(struct cli_out *out, const struct doctor_finding *f)
+static void print_text(struct cli_out *out, const struct diagnosis_finding *f)
 {
-    const struct probe *p = f->probe;
+    const struct diagnosis_member *p = f->member;
     cli_printf(out, "%-8s %-13s ", SEVERITIES[f->severity].name, shown_name(f->check));
     if (p != NULL) {
         bool both = p->name[0] != '\0' && p->endpoint[0] != '\0';
@@ -67,12 +32,13 @@ static void print_text(struct cli_out *out, const struct doctor_finding *f)
     }
     cli_printf_visible(out, "%s\n", f->message.text);
     if (f->next_step != NULL) cli_printf(out, "%-8s next step: %s\n", "", f->next_step);
-    if (f->severity >= DOCTOR_WARNING) print_entry(out, f->check);
+    if (f->severity >= DIAGNOSIS_WARNING)
+        cli_printf(out, "%-8s see: troubleshooting.md#%s\n", "", f->entry);
 }
 
-static void put_json(struct json_writer *w, const struct doctor_finding *f)
+static void put_json(struct json_writer *w, const struct diagnosis_finding *f)
 {
-    const struct probe *p = f->probe;
+    const struct diagnosis_member *p = f->member;
     json_begin_object(w, NULL);
     json_put_str(w, "check", f->check);
     json_put_str(w, "severity", SEVERITIES[f->severity].name);
@@ -86,14 +52,14 @@ static void put_json(struct json_writer *w, const struct doctor_finding *f)
     json_end_object(w);
 }
 
-static void print_skipped(struct cli_out *out, const struct doctor *d)
+static void print_skipped(struct cli_out *out, const struct diagnosis *d)
 {
     for (size_t i = 0; i < d->skipped_count; i++)
         cli_printf(out, "%s%s", i == 0 ? "\nnot checked, or only in part: " : ", ",
                    shown_name(d->skipped[i]));
 }
 
-static void put_skipped(struct json_writer *w, const struct doctor *d)
+static void put_skipped(struct json_writer *w, const struct diagnosis *d)
 {
     json_begin_array(w, "skipped");
     for (size_t i = 0; i < d->skipped_count; i++)
@@ -102,11 +68,11 @@ static void put_skipped(struct json_writer *w, const struct doctor *d)
 }
 
 /* Prints the report and returns its exit code. */
-static int report(const struct cli_printer *printer, const struct doctor *d)
+static int report(const struct cli_printer *printer, const struct diagnosis *d)
 {
-    const struct doctor_finding *findings = (const void *)d->findings.data;
+    const struct diagnosis_finding *findings = (const void *)d->findings.data;
     const size_t count = d->findings.len / sizeof *findings;
-    enum doctor_severity worst = DOCTOR_OK;
+    enum diagnosis_severity worst = DIAGNOSIS_OK;
     struct json_writer w = cli_json_writer(printer->out);
     if (printer->format == CLI_JSON) {
         json_begin_object(&w, NULL);
@@ -137,7 +103,7 @@ static int report(const struct cli_printer *printer, const struct doctor *d)
 
 static int check_settings(struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
-    const struct doctor_limits *l = call->values;
+    const struct diagnosis_limits *l = call->values;
     if (call->args.count > 0)
         return cli_fail(em, CLI_BAD_ARGS, "doctor takes no arguments; use --endpoints");
     if (l->lag_entries < 0 || l->reclaimable_bytes < 0 || l->sync_ns < 0 || l->peer_ns < 0 ||
@@ -150,31 +116,39 @@ static int check_settings(struct ctl *ctl, struct cli_call *call, struct errmsg 
     return cli_fail(em, CLI_BAD_FEATURE, "doctor supports the formats simple, json and jsonl");
 }
 
+static int examine(struct survey *s, const struct diagnosis_limits *limits, struct errmsg *em)
+{
+    const struct diagnosis_cluster facts = survey_facts(s);
+    struct diagnosis *d = diagnosis_new(&os_heap, &facts, limits);
+    if (d != NULL) doctor_examine(s, d);
+    const int rc = d == NULL ? E_NOMEM : d->rc;
+    const int status = rc < 0 ? EXIT_BROKEN : report(&s->ctl->printer, d);
+    if (rc < 0) (void)cli_fail_rc(em, rc);
+    diagnosis_free(d);
+    return status;
+}
+
 static int ctl_doctor(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    struct doctor d = {.limits = call->values};
+    struct survey survey = {.count = 0};
     ctl->quiet_connects = true;
-    buf_init(&d.findings, &os_heap, FINDINGS_MAX * sizeof(struct doctor_finding));
     int status = check_settings(ctl, call, em);
-    if (status == CLI_OK) status = survey_init(&d.survey, ctl, em);
-    d.survey.diagnoses_logins = true;
-    if (status == CLI_OK) status = survey_refresh(&d.survey, em);
-    if (status == CLI_OK) doctor_examine(&d);
-    if (d.rc < 0) status = cli_fail_rc(em, d.rc);
+    if (status == CLI_OK) status = survey_init(&survey, ctl, em);
+    survey.diagnoses_logins = true;
+    if (status == CLI_OK) status = survey_refresh(&survey, em);
     if (status == CLI_OK) {
-        status = report(&ctl->printer, &d);
+        status = examine(&survey, call->values, em);
     } else if (status == EXIT_WARNINGS) {
         status = EXIT_BROKEN; /* without a report, 1 would promise too much */
     }
-    survey_deinit(&d.survey);
-    buf_deinit(&d.findings);
+    survey_deinit(&survey);
     return status;
 }
 
 /* --- command table ---------------------------------------------------------------------------- */
 
-#define AT(field) offsetof(struct doctor_limits, field)
+#define AT(field) offsetof(struct diagnosis_limits, field)
 static const struct cli_flag DOCTOR_ROWS[] = {
     {"max-lag", CLI_INT, 0, AT(lag_entries), "1000",
      "warn if a member is behind by more than this many raft entries", NULL},
@@ -205,7 +179,7 @@ const struct cli_command ctl_doctor_command = {
     .group = CTL_GROUP_CLUSTER,
     .rows = DOCTOR_ROWS,
     .row_count = sizeof DOCTOR_ROWS / sizeof *DOCTOR_ROWS,
-    .values_bytes = sizeof(struct doctor_limits),
+    .values_bytes = sizeof(struct diagnosis_limits),
     .exact = true,
     .run = ctl_doctor,
 };

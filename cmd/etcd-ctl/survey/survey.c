@@ -6,10 +6,11 @@
 #include <stdlib.h>
 
 #include "base/err.h"
+#include "diagnosis/links.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
-enum { RESPONSES_BYTES_MAX = 16 * 1024 * 1024 };
+enum { RESPONSES_BYTES_MAX = 16 * 1024 * 1024, LINKS_POLL_NS = 100 * 1000 * 1000 };
 
 /* --- one probe -------------------------------------------------------------------------------- */
 
@@ -21,17 +22,19 @@ void probe_update_status(struct probe *p)
     request.history = true;
     request.countclientsseconds = p->survey->count_clients_s;
     struct ctl_rpc *rpc = PROBE_RPC(p);
-    const Etcdserverpb__StatusResponse *status = ctl_call(p->ctl, rpc, &request.base, &p->why);
-    p->rc = rpc->rc;
+    const Etcdserverpb__StatusResponse *status =
+        ctl_call(p->ctl, rpc, &request.base, &p->facts.why);
+    p->facts.rc = rpc->rc;
     if (status == NULL) {
         const char *failure = client_connect_failure(p->client);
-        if (*failure != '\0') errmsg_set(&p->why, "%s", failure);
+        if (*failure != '\0') errmsg_set(&p->facts.why, "%s", failure);
     } else if (status->header == NULL) {
-        errmsg_set(&p->why, "its status has no header");
-    } else if (p->id != 0 && status->header->member_id != p->id) {
-        errmsg_set(&p->why, "that address leads to member %" PRIx64, status->header->member_id);
+        errmsg_set(&p->facts.why, "its status has no header");
+    } else if (p->facts.id != 0 && status->header->member_id != p->facts.id) {
+        errmsg_set(&p->facts.why, "that address leads to member %" PRIx64,
+                   status->header->member_id);
     } else {
-        p->status = status;
+        p->facts.status = status;
     }
 }
 
@@ -40,49 +43,28 @@ int probe_read(struct probe *p)
     static uint8_t key[] = "health";
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     struct ctl_rpc *rpc = PROBE_RPC(p);
-    if (p->status->islearner) return E_NOT_SUPPORTED_FOR_LEARNER;
+    if (p->facts.status->islearner) return E_NOT_SUPPORTED_FOR_LEARNER;
     request.key = (ProtobufCBinaryData){sizeof key - 1, key};
     request.count_only = true;
     uint64_t start_ns = ctl_now_ns();
-    const Etcdserverpb__RangeResponse *read = ctl_call(p->ctl, rpc, &request.base, &p->why);
+    const Etcdserverpb__RangeResponse *read = ctl_call(p->ctl, rpc, &request.base, &p->facts.why);
     p->read_ns = (int64_t)(ctl_now_ns() - start_ns);
-    p->serves = rpc->rc == 0 || rpc->rc == E_PERMISSION_DENIED;
-    p->read_rc = rpc->rc;
-    if (read != NULL) p->read_revision = read->header != NULL ? read->header->revision : 0;
+    p->facts.serves = rpc->rc == 0 || rpc->rc == E_PERMISSION_DENIED;
+    p->facts.read_rc = rpc->rc;
+    if (read != NULL) p->facts.read_revision = read->header != NULL ? read->header->revision : 0;
     return rpc->rc;
 }
 
 bool probe_is_given(const struct probe *p)
 {
-    return cli_words_have(&p->ctl->globals.endpoints, bytes_str(p->endpoint));
-}
-
-bool probe_has_reason(const struct probe *p, enum health_reason reason)
-{
-    const size_t prefix_len = strlen(HEALTH_REASON_PREFIX);
-    for (size_t i = 0; i < p->status->n_errors; i++) {
-        const char *text = p->status->errors[i];
-        if (strncmp(text, HEALTH_REASON_PREFIX, prefix_len) == 0 &&
-            strcmp(text + prefix_len, health_reason_row(reason)->name) == 0)
-            return true;
-    }
-    return false;
-}
-
-bool probe_is_closed(const struct probe *p)
-{
-    return probe_has_reason(p, HEALTH_STORE_DAMAGED) || probe_has_reason(p, HEALTH_DIVERGED);
+    return cli_words_have(&p->ctl->globals.endpoints, bytes_str(p->facts.endpoint));
 }
 
 void probe_fetch_metrics(struct probe *p)
 {
     (void)metrics_fetch(&p->metrics, p->ctl, p->client,
                         (uint64_t)p->ctl->globals.command_timeout_ns);
-}
-
-bool status_is_brief(const Etcdserverpb__StatusResponse *status)
-{
-    return status->version[0] == '\0';
+    p->facts.metrics = buf_bytes(&p->metrics.text);
 }
 
 /* A request without credentials is answered at once, if only with a refusal. A member that has lost
@@ -95,7 +77,7 @@ static bool is_running(struct probe *p, const struct cli_words *endpoint)
     anonymous.login.user = NULL;
     if (ctl_dial(&anonymous, endpoint, &rpc.client, &ignored, NULL) != CLI_OK) return false;
     const Etcdserverpb__StatusResponse *status = ctl_status(p->ctl, &rpc, &ignored);
-    if (status != NULL && status_is_brief(status)) {
+    if (status != NULL && diagnosis_is_brief(status)) {
         p->client = rpc.client;
     } else {
         client_free(rpc.client);
@@ -106,31 +88,32 @@ static bool is_running(struct probe *p, const struct cli_words *endpoint)
 static void query(void *arg, struct probe *p, size_t index)
 {
     const struct survey *s = arg;
-    struct bytes endpoint = bytes_str(p->endpoint);
+    struct bytes endpoint = bytes_str(p->facts.endpoint);
     struct errmsg ignored = {""};
     const struct cli_words words = {&endpoint, 1};
-    if (p->client == NULL && ctl_dial(p->ctl, &words, &p->client, &p->why, &p->rc) != CLI_OK) {
-        const bool waited = p->rc == E_DEADLINE_EXCEEDED || p->rc == E_TIMEOUT ||
-                            p->rc == E_NO_LEADER;
-        const bool asks = s->diagnoses_logins && (waited || p->rc == E_STEPPED_ASIDE);
-        p->login_stalls = asks && is_running(p, &words) && waited;
+    if (p->client == NULL &&
+        ctl_dial(p->ctl, &words, &p->client, &p->facts.why, &p->facts.rc) != CLI_OK) {
+        const bool waited = p->facts.rc == E_DEADLINE_EXCEEDED || p->facts.rc == E_TIMEOUT ||
+                            p->facts.rc == E_NO_LEADER;
+        const bool asks = s->diagnoses_logins && (waited || p->facts.rc == E_STEPPED_ASIDE);
+        p->facts.login_stalls = asks && is_running(p, &words) && waited;
         if (p->client == NULL) return;
     }
     probe_update_status(p);
-    if (p->status == NULL || p->status->islearner) return;
-    p->members = ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);
+    if (p->facts.status == NULL || p->facts.status->islearner) return;
+    p->facts.members = ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);
     /* A member that has stopped while it joined lists nobody, not even itself. */
-    if (p->members != NULL && p->members->n_members == 0) p->members = NULL;
+    if (p->facts.members != NULL && p->facts.members->n_members == 0) p->facts.members = NULL;
 }
 
 static void forget_responses(struct probe *p)
 {
     arena_reset(&p->arena);
-    p->status = p->split_off = NULL;
-    p->members = NULL;
-    p->why.text[0] = '\0';
-    p->rc = p->read_rc = 0;
-    p->serves = p->foreign = p->login_stalls = false;
+    p->facts.status = p->facts.split_off = NULL;
+    p->facts.members = NULL;
+    p->facts.why.text[0] = '\0';
+    p->facts.rc = p->facts.read_rc = 0;
+    p->facts.serves = p->facts.foreign = p->facts.login_stalls = false;
 }
 
 static void probe_free(struct probe *p)
@@ -161,7 +144,7 @@ static void run_job(void *arg)
 static void visit_chosen(struct survey *s, bool (*chosen)(const struct probe *p),
                          survey_visit_fn visit, void *arg)
 {
-    struct job jobs[SURVEY_PROBES_MAX];
+    struct job jobs[DIAGNOSIS_MEMBERS_MAX];
     size_t count = 0;
     for (size_t i = 0; i < s->count; i++) {
         if (!chosen(s->probes[i])) continue;
@@ -177,12 +160,12 @@ static void visit_chosen(struct survey *s, bool (*chosen)(const struct probe *p)
 
 static bool has_status(const struct probe *p)
 {
-    return p->status != NULL;
+    return p->facts.status != NULL;
 }
 
 static bool is_unqueried(const struct probe *p)
 {
-    return p->endpoint[0] != '\0' && p->status == NULL && p->why.text[0] == '\0';
+    return p->facts.endpoint[0] != '\0' && p->facts.status == NULL && p->facts.why.text[0] == '\0';
 }
 
 void survey_each(struct survey *s, survey_visit_fn visit, void *arg)
@@ -190,18 +173,33 @@ void survey_each(struct survey *s, survey_visit_fn visit, void *arg)
     visit_chosen(s, has_status, visit, arg);
 }
 
+static void fetch_metrics(void *arg, struct probe *p, size_t index)
+{
+    probe_fetch_metrics(p);
+}
+
+void survey_await_links(struct survey *s, int64_t wait_ns)
+{
+    const struct diagnosis_cluster facts = survey_facts(s);
+    const uint64_t began_ns = ctl_now_ns();
+    while (diagnosis_links_down(&facts) && (int64_t)(ctl_now_ns() - began_ns) < wait_ns) {
+        thread_pause(LINKS_POLL_NS);
+        survey_each(s, fetch_metrics, NULL);
+    }
+}
+
 /* --- the member list -------------------------------------------------------------------------- */
 
 static int add_probe(struct survey *s, const char *endpoint, struct errmsg *em)
 {
-    if (s->count == SURVEY_PROBES_MAX)
+    if (s->count == DIAGNOSIS_MEMBERS_MAX)
         return cli_fail(em, CLI_ERROR, "there are more than %d endpoints and members",
-                        SURVEY_PROBES_MAX);
+                        DIAGNOSIS_MEMBERS_MAX);
     struct probe *p = alloc_zero(&os_heap, sizeof *p);
     if (p == NULL) return cli_fail_rc(em, E_NOMEM);
     p->ctl = s->ctl;
     p->survey = s;
-    (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", endpoint);
+    (void)snprintf(p->facts.endpoint, sizeof p->facts.endpoint, "%s", endpoint);
     arena_init(&p->arena, &os_heap, RESPONSES_BYTES_MAX);
     metrics_init(&p->metrics);
     s->probes[s->count++] = p;
@@ -213,57 +211,34 @@ static void identify(struct survey *s)
 {
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->status == NULL) continue;
-        const Etcdserverpb__ResponseHeader *h = p->status->header;
+        if (p->facts.status == NULL) continue;
+        const Etcdserverpb__ResponseHeader *h = p->facts.status->header;
         if (s->cluster_id == 0) s->cluster_id = h->cluster_id;
-        p->foreign = h->cluster_id != s->cluster_id;
-        if (p->foreign) {
-            errmsg_set(&p->why, "it belongs to cluster %" PRIx64 ", not %" PRIx64, h->cluster_id,
-                       s->cluster_id);
-            p->status = NULL;
-        } else if (p->id == 0) {
-            p->id = h->member_id;
-            (void)snprintf(p->name, sizeof p->name, "%" PRIx64, p->id);
+        p->facts.foreign = h->cluster_id != s->cluster_id;
+        if (p->facts.foreign) {
+            errmsg_set(&p->facts.why, "it belongs to cluster %" PRIx64 ", not %" PRIx64,
+                       h->cluster_id, s->cluster_id);
+            p->facts.status = NULL;
+        } else if (p->facts.id == 0) {
+            p->facts.id = h->member_id;
+            (void)snprintf(p->facts.name, sizeof p->facts.name, "%" PRIx64, p->facts.id);
         }
     }
 }
 
-static const struct probe *newest(const struct survey *s, bool with_members)
+struct diagnosis_cluster survey_facts(const struct survey *s)
 {
-    const struct probe *best = NULL;
-    for (size_t i = 0; i < s->count; i++) {
-        const struct probe *p = s->probes[i];
-        if (p->status == NULL || (with_members && p->members == NULL)) continue;
-        if (best == NULL || probe_is_closed(p) < probe_is_closed(best) ||
-            (probe_is_closed(p) == probe_is_closed(best) &&
-             p->status->raftappliedindex > best->status->raftappliedindex))
-            best = p;
-    }
-    return best;
+    struct diagnosis_cluster c = {.count = s->count, .has_members = s->has_members};
+    for (size_t i = 0; i < s->count; i++)
+        c.members[i] = &s->probes[i]->facts;
+    return c;
 }
 
-const struct probe *survey_newest(const struct survey *s)
+const struct probe *survey_newest(const struct survey *s, bool with_list)
 {
-    return newest(s, false);
-}
-
-const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s)
-{
-    const struct probe *source = newest(s, true);
-    return source == NULL ? NULL : source->members;
-}
-
-static const Etcdserverpb__Member *listed(const Etcdserverpb__MemberListResponse *list, uint64_t id)
-{
-    for (size_t i = 0; list != NULL && i < list->n_members; i++) {
-        if (list->members[i]->id == id) return list->members[i];
-    }
-    return NULL;
-}
-
-const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p)
-{
-    return listed(survey_members(s), p->id);
+    _Static_assert(offsetof(struct probe, facts) == 0, "a probe begins with its facts");
+    const struct diagnosis_cluster c = survey_facts(s);
+    return (const struct probe *)diagnosis_newest(&c, with_list);
 }
 
 static const char *without_scheme(const char *url)
@@ -278,9 +253,9 @@ static struct probe *find_probe(const struct survey *s, const Etcdserverpb__Memb
     struct probe *by_address = NULL;
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->id == m->id) return p;
-        for (size_t k = 0; k < m->n_clienturls && p->id == 0 && !p->foreign; k++) {
-            if (strcmp(without_scheme(p->endpoint), without_scheme(m->clienturls[k])) == 0)
+        if (p->facts.id == m->id) return p;
+        for (size_t k = 0; k < m->n_clienturls && p->facts.id == 0 && !p->facts.foreign; k++) {
+            if (strcmp(without_scheme(p->facts.endpoint), without_scheme(m->clienturls[k])) == 0)
                 by_address = p;
         }
     }
@@ -289,14 +264,15 @@ static struct probe *find_probe(const struct survey *s, const Etcdserverpb__Memb
 
 static void describe(struct probe *p, const Etcdserverpb__Member *m)
 {
-    p->id = m->id;
-    p->learner = m->islearner;
-    if (p->endpoint[0] == '\0')
-        (void)snprintf(p->endpoint, sizeof p->endpoint, "%s", ctl_member_url(p->ctl, m));
+    p->facts.id = m->id;
+    p->facts.learner = m->islearner;
+    if (p->facts.endpoint[0] == '\0')
+        (void)snprintf(p->facts.endpoint, sizeof p->facts.endpoint, "%s",
+                       ctl_member_url(p->ctl, m));
     if (m->name[0] == '\0') {
-        (void)snprintf(p->name, sizeof p->name, "%" PRIx64, m->id);
+        (void)snprintf(p->facts.name, sizeof p->facts.name, "%" PRIx64, m->id);
     } else {
-        (void)snprintf(p->name, sizeof p->name, "%s", m->name);
+        (void)snprintf(p->facts.name, sizeof p->facts.name, "%s", m->name);
     }
 }
 
@@ -304,28 +280,29 @@ static void describe(struct probe *p, const Etcdserverpb__Member *m)
  * member that was only removed has no such leader, or knows of its removal. */
 static bool is_stranger_to(const struct probe *p, const struct probe *other)
 {
-    return p->status->leader != 0 && listed(p->members, p->id) != NULL &&
-           listed(other->members, p->id) == NULL &&
-           listed(other->members, p->status->leader) == NULL;
+    return p->facts.status->leader != 0 &&
+           diagnosis_listed(p->facts.members, p->facts.id) != NULL &&
+           diagnosis_listed(other->facts.members, p->facts.id) == NULL &&
+           diagnosis_listed(other->facts.members, p->facts.status->leader) == NULL;
 }
 
 /* Returns whether `p` serves under another leader than `other`. Under the same one, it only lags.
  * A member that has stepped aside reports a leader too, but does not serve. */
 static bool serves_apart(const struct probe *p, const struct probe *other)
 {
-    return p->status != NULL && p->members != NULL && !probe_is_closed(p) &&
-           p->status->leader != 0 && p->status->leader != other->status->leader;
+    return p->facts.status != NULL && p->facts.members != NULL && !diagnosis_is_closed(&p->facts) &&
+           p->facts.status->leader != 0 && p->facts.status->leader != other->facts.status->leader;
 }
 
 /* Returns the probe that stands for the cluster, or NULL. A side that lacks a given member, which
  * still lists it, is the one that has split off, however many entries it has applied. */
 static const struct probe *main_side(const struct survey *s)
 {
-    const struct probe *source = newest(s, true);
-    for (size_t i = 0; source != NULL && source->status->leader != 0 && i < s->count; i++) {
+    const struct probe *source = survey_newest(s, true);
+    for (size_t i = 0; source != NULL && source->facts.status->leader != 0 && i < s->count; i++) {
         const struct probe *p = s->probes[i];
         if (serves_apart(p, source) && probe_is_given(p) && is_stranger_to(p, source) &&
-            listed(p->members, source->id) != NULL)
+            diagnosis_listed(p->facts.members, source->facts.id) != NULL)
             return p;
     }
     return source;
@@ -341,27 +318,28 @@ static void mark_split_off(struct survey *s)
         if (!serves_apart(p, source)) continue;
         if (!(is_stranger_to(p, source) && probe_is_given(p)) && !is_stranger_to(source, p))
             continue;
-        errmsg_set(&p->why,
+        errmsg_set(&p->facts.why,
                    "it has the cluster's ID, but other members and another leader, as after "
                    "--force-new-cluster");
-        p->foreign = true;
-        p->split_off = p->status;
-        p->status = NULL;
+        p->facts.foreign = true;
+        p->facts.split_off = p->facts.status;
+        p->facts.status = NULL;
     }
 }
 
 /* Removes the probes of former members, and all but the first probe of each member. */
 static void drop_surplus(struct survey *s, const Etcdserverpb__MemberListResponse *list)
 {
-    bool needed[SURVEY_PROBES_MAX];
+    bool needed[DIAGNOSIS_MEMBERS_MAX];
     size_t kept = 0;
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
-        if (p->split_off != NULL && probe_is_given(p) && listed(list, p->id) == NULL) {
-            p->id = 0; /* it stays, as an endpoint of another cluster */
-            p->name[0] = '\0';
+        if (p->facts.split_off != NULL && probe_is_given(p) &&
+            diagnosis_listed(list, p->facts.id) == NULL) {
+            p->facts.id = 0; /* it stays, as an endpoint of another cluster */
+            p->facts.name[0] = '\0';
         }
-        needed[i] = p->id == 0;
+        needed[i] = p->facts.id == 0;
         for (size_t k = 0; k < list->n_members; k++)
             needed[i] = needed[i] || find_probe(s, list->members[k]) == p;
     }
@@ -393,8 +371,8 @@ static int by_name(const void *a, const void *b)
 {
     const struct probe *p = *(struct probe *const *)a;
     const struct probe *q = *(struct probe *const *)b;
-    int order = strcmp(p->name, q->name);
-    return order != 0 ? order : strcmp(p->endpoint, q->endpoint);
+    int order = strcmp(p->facts.name, q->facts.name);
+    return order != 0 ? order : strcmp(p->facts.endpoint, q->facts.endpoint);
 }
 
 int survey_refresh(struct survey *s, struct errmsg *em)
@@ -404,8 +382,8 @@ int survey_refresh(struct survey *s, struct errmsg *em)
     visit_chosen(s, is_unqueried, query, s);
     identify(s);
     mark_split_off(s);
-    const struct probe *source = newest(s, true);
-    int status = source == NULL ? CLI_OK : follow_members(s, source->members, em);
+    const struct probe *source = survey_newest(s, true);
+    int status = source == NULL ? CLI_OK : follow_members(s, source->facts.members, em);
     if (status != CLI_OK) return status;
     visit_chosen(s, is_unqueried, query, s);
     identify(s);

@@ -7,32 +7,17 @@
 #define ETCD_CTL_SURVEY_H
 
 #include "../ctl.h"
-#include "health/condition.h"
+#include "diagnosis/facts.h"
 #include "metrics.h"
 
-enum { SURVEY_PROBES_MAX = 64, SURVEY_ENDPOINT_BYTES = 320, SURVEY_NAME_BYTES = 64 };
-
-/* A member, or a given endpoint that has not turned out to be one. */
+/* The connection to a member, or to a given endpoint that has not turned out to be one. */
 struct probe {
+    struct diagnosis_member facts;
     struct ctl *ctl;
     const struct survey *survey;
-    uint64_t id;                          /* 0: not known to be a member */
-    char name[SURVEY_NAME_BYTES];         /* or the ID in hexadecimal; "" if `id` is 0 */
-    char endpoint[SURVEY_ENDPOINT_BYTES]; /* "": the member has never started */
-    bool learner;
-    bool foreign;          /* the endpoint belongs to another cluster */
     struct client *client; /* NULL until it has been dialled and has logged in */
     struct arena arena;    /* of the responses since the last survey_refresh() */
-    const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
-    const Etcdserverpb__MemberListResponse *members; /* or NULL */
-    const Etcdserverpb__StatusResponse *split_off;   /* its status, if `foreign` with our ID */
-    struct errmsg why;
-    int rc;            /* of the login or the status request */
-    bool login_stalls; /* it has accepted the connection, but the login has timed out */
-    bool serves;       /* the last probe_read() succeeded; otherwise `why` has the reason */
-    int64_t read_ns;   /* how long it took */
-    int read_rc;
-    int64_t read_revision;
+    int64_t read_ns;       /* how long the last probe_read() took */
     struct metrics metrics;
 };
 
@@ -45,7 +30,7 @@ struct survey {
     uint32_t count_clients_s; /* not 0: each status asks for the busiest clients */
     bool has_members;         /* a member list has been read */
     bool diagnoses_logins;    /* sets `login_stalls`, which may take another timeout */
-    struct probe *probes[SURVEY_PROBES_MAX]; /* sorted by name after a refresh */
+    struct probe *probes[DIAGNOSIS_MEMBERS_MAX]; /* sorted by name after a refresh */
     size_t count;
 };
 
@@ -58,23 +43,17 @@ void survey_deinit(struct survey *s);
  * exit code; members that do not respond are not an error. */
 int survey_refresh(struct survey *s, struct errmsg *em);
 
-/* Returns the probe with a status that has applied the most entries, or NULL. One that
- * probe_is_closed() comes last. */
-const struct probe *survey_newest(const struct survey *s);
-/* Returns the newest member list since the last refresh that a probe still holds, or NULL. */
-const Etcdserverpb__MemberListResponse *survey_members(const struct survey *s);
-/* Returns the member of that list for which `p` stands, or NULL. */
-const Etcdserverpb__Member *survey_member(const struct survey *s, const struct probe *p);
+/* Returns the facts of all probes, in their order. They are valid until the next refresh. */
+struct diagnosis_cluster survey_facts(const struct survey *s);
+
+/* Returns the probe of diagnosis_newest(), or NULL. */
+const struct probe *survey_newest(const struct survey *s, bool with_list);
+
+/* Fetches the metrics again while they show a link that is down. Gives up after `wait_ns`. */
+void survey_await_links(struct survey *s, int64_t wait_ns);
 
 /* Returns whether the user has given the probe's endpoint. */
 bool probe_is_given(const struct probe *p);
-
-/* For a probe with a status: whether its condition has the reason, and whether it has one that
- * makes its data worthless. */
-bool probe_has_reason(const struct probe *p, enum health_reason reason);
-bool probe_is_closed(const struct probe *p);
-/* Returns true for the status of a member without a usable store: it gives only its condition. */
-bool status_is_brief(const Etcdserverpb__StatusResponse *status);
 
 /* Calls `visit` for each probe that has a status, all at once on threads, and waits for them. */
 typedef void (*survey_visit_fn)(void *arg, struct probe *p, size_t index);

@@ -65,7 +65,7 @@ static void put_client(const struct top_client *c, struct cli_out *out)
 
 void top_draw_clients(const struct top_frame *f, struct cli_out *out)
 {
-    struct top_client all[SURVEY_PROBES_MAX * TOP_CLIENTS_MAX];
+    struct top_client all[DIAGNOSIS_MEMBERS_MAX * TOP_CLIENTS_MAX];
     size_t count = 0;
     for (size_t i = 0; i < f->count; i++) {
         for (size_t k = 0; k < f->members[i].client_count; k++)

@@ -110,8 +110,8 @@ void top_draw(const struct top_frame *f, enum top_graphs graphs, size_t columns,
         cli_printf(out, " %-*s", ROLE_COLUMNS, m->role);
         for (size_t k = 0; k < TOP_FIGURES; k++)
             put_figure(m->samples[k][0], FIGURES[k].unit, out);
-        char build[METRICS_BUILD_TEXT_BYTES];
-        metrics_build_text(&m->build, build);
+        char build[DIAGNOSIS_BUILD_TEXT_BYTES];
+        diagnosis_build_text(&m->build, build);
         cli_printf_visible(out, "  %-*s  %s%s\n", (int)endpoint_width, m->endpoint, build,
                            m->short_of_memory ? "  (short of memory)" : "");
     }

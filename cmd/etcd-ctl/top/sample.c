@@ -9,29 +9,29 @@ enum {
 
 static double requests(const struct probe *p, const char *method_label)
 {
-    return metrics_sum(&p->metrics, "grpc_server_started_total", method_label);
+    return prom_sum(p->facts.metrics, "grpc_server_started_total", method_label);
 }
 
 static void measure(void *arg, struct probe *p, size_t index)
 {
     struct top_counters *c = (struct top_counters *)arg + index;
-    if (p->status->leader != 0) (void)probe_read(p);
+    if (p->facts.status->leader != 0) (void)probe_read(p);
     probe_fetch_metrics(p);
-    if (p->metrics.text.len == 0) return;
+    if (p->facts.metrics.len == 0) return;
     c->at_ns = ctl_now_ns();
     c->reads = requests(p, "grpc_method=\"Range"); /* and RangeStream */
     c->writes = requests(p, "grpc_method=\"Put\"") + requests(p, "grpc_method=\"DeleteRange\"") +
                 requests(p, "grpc_method=\"Txn\"");
-    c->syncs = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_count", "");
-    c->sync_s = metrics_sum(&p->metrics, "etcd_disk_wal_fsync_duration_seconds_sum", "");
+    c->syncs = prom_sum(p->facts.metrics, "etcd_disk_wal_fsync_duration_seconds_count", "");
+    c->sync_s = prom_sum(p->facts.metrics, "etcd_disk_wal_fsync_duration_seconds_sum", "");
 }
 
 static const char *role_of(const struct probe *p)
 {
-    if (p->status == NULL) return p->endpoint[0] == '\0' ? "unstarted" : "down";
-    if (p->status->leader == 0) return "no-leader";
-    if (p->status->islearner) return "learner";
-    return p->status->leader == p->id ? "leader" : "follower";
+    if (p->facts.status == NULL) return p->facts.endpoint[0] == '\0' ? "unstarted" : "down";
+    if (p->facts.status->leader == 0) return "no-leader";
+    if (p->facts.status->islearner) return "learner";
+    return p->facts.status->leader == p->facts.id ? "leader" : "follower";
 }
 
 /* Counters that have fallen belong to a member that has restarted, and give no rate. */
@@ -55,20 +55,21 @@ static void advance(struct top_member *m, const struct probe *p, const struct to
         memmove(&m->samples[f][1], &m->samples[f][0], (TOP_SAMPLES - 1) * sizeof(double));
         m->samples[f][0] = -1;
     }
-    memcpy(m->name, p->name, sizeof m->name);
-    memcpy(m->endpoint, p->endpoint, sizeof m->endpoint);
+    memcpy(m->name, p->facts.name, sizeof m->name);
+    memcpy(m->endpoint, p->facts.endpoint, sizeof m->endpoint);
     m->role = role_of(p);
-    m->build = now->at_ns != 0 ? metrics_build(&p->metrics) : (struct metrics_build){"", ""};
+    m->build = now->at_ns != 0 ? diagnosis_build(p->facts.metrics)
+                               : (struct diagnosis_build){"", ""};
     m->short_of_memory = now->at_ns != 0 &&
-                         metrics_sum(&p->metrics, "etcd_server_memory_shedding", "") > 0;
-    if (m->short_of_memory) memory_use_text(&p->metrics, m->memory_use);
-    set_rates(m, now, p->serves);
+                         prom_sum(p->facts.metrics, "etcd_server_memory_shedding", "") > 0;
+    if (m->short_of_memory) diagnosis_memory_text(p->facts.metrics, m->memory_use);
+    set_rates(m, now, p->facts.serves);
     m->counters = *now;
-    top_take_clients(m, p->status);
-    if (p->serves) m->samples[TOP_READ_S][0] = (double)p->read_ns / NS_PER_S;
-    if (p->status == NULL) return;
-    m->samples[TOP_SIZE][0] = (double)p->status->dbsize;
-    m->samples[TOP_IN_USE][0] = (double)p->status->dbsizeinuse;
+    top_take_clients(m, p->facts.status);
+    if (p->facts.serves) m->samples[TOP_READ_S][0] = (double)p->read_ns / NS_PER_S;
+    if (p->facts.status == NULL) return;
+    m->samples[TOP_SIZE][0] = (double)p->facts.status->dbsize;
+    m->samples[TOP_IN_USE][0] = (double)p->facts.status->dbsizeinuse;
 }
 
 /* Puts the row of member `id` at `index`. Its samples are lost only if the frame is full. */
@@ -83,7 +84,7 @@ static struct top_member *place_member(struct top_frame *f, size_t index, uint64
     } else {
         for (size_t i = 0; i < (size_t)TOP_FIGURES * TOP_SAMPLES; i++)
             row.samples[i / TOP_SAMPLES][i % TOP_SAMPLES] = -1;
-        at = f->count < SURVEY_PROBES_MAX ? f->count++ : index;
+        at = f->count < DIAGNOSIS_MEMBERS_MAX ? f->count++ : index;
     }
     if (at != index) f->members[at] = f->members[index];
     f->members[index] = row;
@@ -92,7 +93,7 @@ static struct top_member *place_member(struct top_frame *f, size_t index, uint64
 
 int top_sample(struct top *t, struct errmsg *em)
 {
-    struct top_counters counters[SURVEY_PROBES_MAX] = {{0}};
+    struct top_counters counters[DIAGNOSIS_MEMBERS_MAX] = {{0}};
     struct survey *s = &t->survey;
     struct top_frame *f = &t->frame;
     t->due_ns = ctl_now_ns() + t->interval_ns;
@@ -100,25 +101,26 @@ int top_sample(struct top *t, struct errmsg *em)
     s->count_clients_s = count_s < UINT32_MAX ? (uint32_t)count_s : UINT32_MAX;
     int status = survey_refresh(s, em);
     if (status != CLI_OK) return status;
-    const struct probe *newest = survey_newest(s);
+    const struct probe *newest = survey_newest(s, false);
     if (newest == NULL && f->number == 0) {
-        if (s->probes[0]->rc < 0) (void)ctl_fail_as(s->ctl, CLI_ERROR, s->probes[0]->rc, em);
+        if (s->probes[0]->facts.rc < 0)
+            (void)ctl_fail_as(s->ctl, CLI_ERROR, s->probes[0]->facts.rc, em);
         return cli_fail(em, CLI_BAD_CONNECTION, "no member responds: %s: %.512s",
-                        s->probes[0]->endpoint, s->probes[0]->why.text);
+                        s->probes[0]->facts.endpoint, s->probes[0]->facts.why.text);
     }
     survey_each(s, measure, counters);
     f->up = 0;
     for (size_t i = 0; i < s->count; i++) {
-        advance(place_member(f, i, s->probes[i]->id), s->probes[i], &counters[i]);
-        f->up += s->probes[i]->status != NULL;
+        advance(place_member(f, i, s->probes[i]->facts.id), s->probes[i], &counters[i]);
+        f->up += s->probes[i]->facts.status != NULL;
     }
     f->count = s->count;
     f->number++;
     f->time_s = os_clock.wall_ns(os_clock.arg) / NS_PER_S;
     f->cluster_id = s->cluster_id;
     if (newest == NULL) return CLI_OK;
-    f->term = newest->status->raftterm;
-    f->revision = newest->status->header->revision;
+    f->term = newest->facts.status->raftterm;
+    f->revision = newest->facts.status->header->revision;
     return CLI_OK;
 }
 

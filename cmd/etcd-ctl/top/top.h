@@ -26,18 +26,18 @@ struct top_counters {
 
 /* A user on one host, with its rates per second. */
 struct top_client {
-    char user[SURVEY_NAME_BYTES], host[SURVEY_NAME_BYTES];
+    char user[DIAGNOSIS_NAME_BYTES], host[DIAGNOSIS_NAME_BYTES];
     double requests, bytes;
 };
 
 struct top_member {
     uint64_t id;
-    char name[SURVEY_NAME_BYTES];
-    char endpoint[SURVEY_ENDPOINT_BYTES];
+    char name[DIAGNOSIS_NAME_BYTES];
+    char endpoint[DIAGNOSIS_ENDPOINT_BYTES];
     const char *role;
-    bool short_of_memory;                   /* it refuses work for its --memory-limit */
-    char memory_use[MEMORY_USE_TEXT_BYTES]; /* only then */
-    struct metrics_build build;
+    bool short_of_memory;                         /* it refuses work for its --memory-limit */
+    char memory_use[DIAGNOSIS_MEMORY_TEXT_BYTES]; /* only then */
+    struct diagnosis_build build;
     struct top_counters counters;
     double samples[TOP_FIGURES][TOP_SAMPLES];   /* the latest first */
     struct top_client clients[TOP_CLIENTS_MAX]; /* the busiest first */
@@ -51,7 +51,7 @@ struct top_frame {
     uint64_t cluster_id, term;
     int64_t revision;
     size_t count, up;
-    struct top_member members[SURVEY_PROBES_MAX];
+    struct top_member members[DIAGNOSIS_MEMBERS_MAX];
 };
 
 struct top {

@@ -102,12 +102,9 @@ def alerts_and_doctor_have_entries(_folder):
                         text_of("reference/metrics"))
     expect(dict(listed), runbooks, "the alerts in doc/reference/metrics.md")
 
-    checks = re.findall(r'\{"([\w-]+)", \w+, [A-Z_]+\}',
-                        read(f"{ROOT}/cmd/etcd-ctl/doctor/checks.c"))
-    linked = dict(re.findall(r'\{"([\w-]+)", "([\w-]+)"\}',
-                             read(f"{ROOT}/cmd/etcd-ctl/doctor/cmd_doctor.c")))
-    expect(len(checks) >= 10, True, "checks of doctor")
-    expect(sorted(linked), sorted(checks), "checks that have a row in ENTRIES of cmd_doctor.c")
+    linked = dict(re.findall(r'\{"([\w-]+)", "([\w-]+)",',
+                             read(f"{ROOT}/libcore/diagnosis/diagnosis.c")))
+    expect(len(linked) >= 10, True, "checks of doctor")
     expect({*runbooks.values(), *linked.values()} - entries, set(), "entries that do not exist")
 
 

@@ -1,4 +1,6 @@
-"""Provokes each finding of `etcd-ctl doctor`; in the long form also on upstream's members."""
+"""Runs `etcd-ctl doctor` on real members; in the long form also on upstream's.
+
+test/unit/diagnosis has a row for each finding. These cases show that the facts are read rightly."""
 import contextlib
 import itertools
 import json
@@ -15,7 +17,7 @@ from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, ups
 from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from pki import Authority
 from ports import free_port
-from raw import message, varint
+from raw import message
 from reformat import change_unnoticed
 from relay import Relay
 from rows import rows_of
@@ -123,13 +125,6 @@ def a_partitioned_member_lags(folder, variable):
     first.insist("import", "--escape", "--batch=1", input="".join(f"{i}\tv\n" for i in range(50)))
     expect_problems(first.endpoint, ["warning leader m3", "warning raft-lag m3"], "--max-lag=40",
                     waits=True)
-
-
-def versions_differ(folder):
-    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
-    newer = Relay(cluster[1], on_response=lambda data: data.replace(b"3.7.1", b"3.7.9"))
-    said = expect_problems(newer.endpoint, ["warning versions m2"])
-    expect(said, "runs 3.7.9, but m1 runs 3.7.1")
 
 
 def versions_differ_from_upstream(folder):
@@ -322,15 +317,6 @@ def a_member_has_missed_a_restore(folder):
                     saying="and 1 key, and a peer of another lineage has revision")
 
 
-def revisions_differ_at_one_index(folder):
-    """Our members do not stay in this state, so a relay changes the revision in m2's headers."""
-    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
-    header = bytes([0x10]) + varint(cluster[1].id) + bytes([0x18])
-    ahead = Relay(cluster[1], on_response=lambda data: data.replace(header + b"\1", header + b"\7"))
-    expect_problems(ahead.endpoint, ["broken hashes m1", "broken hashes m2"],
-                    saying="has revision 7 at applied index")
-
-
 def a_member_that_does_not_list_its_leader_only_lags(folder):
     """A relay takes the leader out of the follower's list, as before its addition is applied.
     It leaves the applied index, so the lists count as different, but both are of one cluster."""
@@ -414,29 +400,6 @@ def a_full_disk_is_not_a_full_quota(folder):
     expect_problems(m.endpoint, ["broken alarms"], saying="its store is at 0% of the quota")
 
 
-def a_large_put_is_not_blamed_on_the_disk(folder):
-    m = Member(folder, "--quota-backend-bytes=1000000").start()
-    until(lambda: m.ctl("put", "big", check=False, input=os.urandom(300000).hex()).returncode,
-          "a refused put")
-    until(lambda: "NOSPACE" in m.ctl("alarm", "list"), "the alarm")
-    (finding,) = [f for f in doctor(m.endpoint) if f["check"] == "alarms"]
-    expect_in("% of the quota of 1.0 MB", finding["message"])
-    assert "disk" not in finding["message"] + finding["next_step"], finding
-
-
-def the_revisions_left_are_shown(folder):
-    def expect_left(text):
-        (finding,) = [f for f in doctor(m.endpoint) if f["check"] == "quota"]
-        assert finding["message"].endswith(f"; history: {text}"), finding
-
-    m = Member(folder).start()
-    m.ctl("put", "a", "1")
-    m.ctl("put", "a", "2")
-    expect_left("3 revisions")
-    m.ctl("compaction", "2")
-    expect_left("1 revision")
-
-
 def a_login_without_a_quorum(folder, variable):
     cluster = Cluster(folder, "--bcrypt-cost=4", *QUICK_ELECTIONS, programs=[server(variable)] * 2)
     first, second = cluster.start().members
@@ -448,20 +411,6 @@ def a_login_without_a_quorum(folder, variable):
     saving = first.ctl("snapshot", "save", f"{folder}/s.db", "--user=root:secret",
                        "--dial-timeout=200ms", check=False)
     expect_in("a login needs a quorum", saving.stderr)
-
-
-def a_slow_link_is_read_from_the_metrics(folder):
-    """The relay adds samples, since real probes are four seconds apart."""
-    def slow(data):
-        if not data.startswith(b"HTTP/1."):
-            return data
-        samples = (f'\netcd_network_peer_round_trip_time_seconds_count{{To="{peer}"}} 3'
-                   f'\netcd_network_peer_round_trip_current_seconds{{To="{peer}"}} 4000\n')
-        return data.replace(b"\r\n\r\n", b"\r\n\r\n" + samples.encode(), 1)
-    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
-    peer = cluster[1].hex_id
-    expect_problems(Relay(cluster[0], on_response=slow).endpoint, ["warning peer-latency m1"],
-                    saying="a round trip to m2 takes 400")
 
 
 def a_slow_link(folder, variable):
@@ -537,33 +486,6 @@ def a_failed_read_is_no_difference(folder):
     expect([f for f in findings if f["check"] == "hashes" and f["severity"] == "broken"], [])
 
 
-def member_lists_differ(folder):
-    """The relay changes one member's list: for good, or in the first response, as a change of
-    members between two responses would."""
-    def showing(old, new, times=-1):
-        left = [times]
-
-        def change(data):
-            if old not in data or left[0] == 0:
-                return data
-            left[0] -= 1
-            return data.replace(old, new)
-        relay = Relay(cluster[2], on_response=change)
-        return f"{cluster[0].endpoint},{cluster[1].endpoint},{relay.endpoint}"
-
-    def findings(endpoints):
-        return [(f["severity"], f.get("member")) for f in doctor(endpoints)
-                if f["check"] == "member-list"]
-    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
-    cluster[2].insist("get", "key")
-    voter = message((1, cluster[0].id), (2, b"m1"))
-    learner = message((1, cluster[0].id), (5, 1), (5, 1))
-    stranger = message((1, cluster[0].id ^ 1), (2, b"m1"))
-    for wrong in (showing(voter, learner), showing(voter, stranger)):
-        until(lambda wrong=wrong: findings(wrong) == [("broken", "m3")], "doctor blames m3")
-    expect(("broken", "m3") in findings(showing(voter, learner, times=1)), False)
-
-
 def with_a_miscounting_member(folder):
     """The store of the first member has the two other voters as learners."""
     cluster = Cluster(folder, LAX, *QUICK_ELECTIONS).start()
@@ -611,29 +533,6 @@ def a_restore_cures_a_member_list(folder):
         member.data = f"{folder}/out/{member.name}"
     expect(cluster.start()[2].insist("get", "key"), "key\nalone\n")
     expect_three_voters(cluster)
-
-
-def auth_revisions_differ(folder):
-    """The relay changes one member's revision in its metrics: for good, or in the first response,
-    as a change of users between two responses would."""
-    def showing(revision, times=-1):
-        left = [times]
-
-        def change(data):
-            metric = b"\netcd_debugging_auth_revision "
-            if metric not in data or left[0] == 0:
-                return data
-            left[0] -= 1
-            return re.sub(metric + rb"\d", metric + b"%d" % revision, data)
-        relay = Relay(cluster[2], on_response=change)
-        return f"{cluster[0].endpoint},{cluster[1].endpoint},{relay.endpoint}"
-    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
-    expect_problems(showing(0), ["warning auth-revision m3"], saying="restart it")
-    cluster[0].insist("role", "add", "a")
-    cluster[0].insist("role", "add", "b")
-    expect_problems(showing(2), ["broken auth-revision m3"], saying="revision 2 where m2 has 3")
-    expect([f["severity"] for f in doctor(showing(2, times=1)) if f["check"] == "auth-revision"],
-           ["ok"])
 
 
 def clear_the_auth_revision(member):
@@ -685,14 +584,6 @@ def the_cures_for_an_auth_revision(folder, restarts):
     expect_problems(first.endpoint, [], root)
 
 
-def a_peer_url_that_upstream_cannot_parse(folder):
-    member = Cluster(folder, size=1).start()[0]
-    url = member.peer_url.encode()
-    relay = Relay(member, on_response=lambda data: data.replace(url, url.replace(b"//", b"u@")))
-    expect_in('missing "//" after the scheme', " ".join(
-        f["message"] for f in doctor(relay.endpoint) if f["severity"] == "warning"))
-
-
 def add(tap):
     for name, run in (("members and their data", members_and_their_data),
                       ("a partitioned member lags", a_partitioned_member_lags),
@@ -708,7 +599,6 @@ def add(tap):
                   members_restored_from_different_backups, None)
     tap.long_case("doctor: a member has missed a restore", a_member_has_missed_a_restore)
     tap.case("doctor: two members differ without a majority", two_members_differ_without_a_majority)
-    tap.case("doctor: revisions differ at one index", revisions_differ_at_one_index)
     tap.case("doctor: a member that does not list its leader only lags",
              a_member_that_does_not_list_its_leader_only_lags)
     for variable, name in ((None, "doctor"), ("ETCD_PEER", "doctor, upstream")):
@@ -719,20 +609,13 @@ def add(tap):
     tap.long_case("doctor, upstream: no false verdict under load", no_false_verdict_under_load,
                   [None, "ETCD_PEER", "ETCD_36"], 100)
     tap.case("doctor: a failed read is no difference", a_failed_read_is_no_difference)
-    tap.case("doctor: member lists differ", member_lists_differ)
     tap.long_case("doctor: a replacement cures a member list", a_replacement_cures_a_member_list)
     tap.long_case("doctor: a restore cures a member list", a_restore_cures_a_member_list)
-    tap.case("doctor: auth revisions differ", auth_revisions_differ)
     for restarts, cure in ((True, "a restart"), (False, "a replacement")):
         tap.long_case(f"doctor, upstream: {cure} cures an auth revision",
                       the_cures_for_an_auth_revision, restarts)
-    tap.case("doctor: a peer URL that upstream cannot parse", a_peer_url_that_upstream_cannot_parse)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
-    tap.case("doctor: a large put is not blamed on the disk", a_large_put_is_not_blamed_on_the_disk)
-    tap.case("doctor: the revisions left are shown", the_revisions_left_are_shown)
-    tap.case("doctor: a slow link is read from the metrics", a_slow_link_is_read_from_the_metrics)
-    tap.case("doctor: versions differ", versions_differ)
     tap.long_case("doctor, upstream: versions differ", versions_differ_from_upstream)
     tap.case("doctor: wrong endpoints", wrong_endpoints)
     tap.case("doctor: two members found another cluster", two_members_found_another_cluster)

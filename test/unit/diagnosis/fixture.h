@@ -1,0 +1,257 @@
+/* A cluster of three made-up members, m1 to m3, that answers the queries of a diagnosis. A row of a
+ * table says how they differ from healthy ones, and which findings follow. */
+#ifndef TEST_UNIT_DIAGNOSIS_FIXTURE_H
+#define TEST_UNIT_DIAGNOSIS_FIXTURE_H
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/err.h"
+#include "diagnosis/diagnosis.h"
+#include "test_heap.h"
+
+enum { SIZE = 3, APPLIED = 5000, REVISION = 100, QUOTA = 1000 * 1000 * 1000, QUERIES_MAX = 16 };
+#define NOW_S INT64_C(1800000000) /* 2027-01-15 */
+#define DAY_S INT64_C(86400)
+
+enum list { RIGHT_LIST, NO_LIST, M1_AS_LEARNER, WITHOUT_M1, LISTS };
+
+struct fake {
+    int down; /* the error of its status request */
+    bool unstarted, nameless, foreign, login_stalls, learner, leaderless, brief;
+    bool busy; /* it has committed more than it has applied */
+    int read_rc, later_read_rc, hash_rc, dial_rc;
+    uint64_t behind;
+    int64_t revision, size, unused, uncompressed, expires_s;
+    int64_t compacted, later_compacted; /* "later" is from the second reading on, unless it is 0 */
+    uint32_t hash, cause;
+    uint64_t lineage;
+    bool data_differs;
+    const char *version, *error, *metrics, *later_metrics, *peer_url;
+    enum list list;
+    bool list_changes; /* to the right one */
+};
+
+struct row {
+    const char *name;
+    struct fake m[SIZE];
+    /* The check's findings, as "SEVERITY MEMBER: a part of the message or of the next step". The
+     * member is "-" for the whole cluster. */
+    const char *findings[SIZE + 1];
+    size_t count; /* of members; 0 means SIZE */
+    bool strict;
+    int64_t own_expires_s;
+};
+
+struct world {
+    const struct row *row;
+    struct diagnosis_member members[SIZE];
+    struct diagnosis_cluster cluster;
+    Etcdserverpb__StatusResponse statuses[SIZE][2];
+    Etcdserverpb__ResponseHeader headers[SIZE];
+    Etcdserverpb__HashKVResponse hashes[SIZE];
+    Etcdserverpb__Member entries[LISTS][SIZE], *pointers[LISTS][SIZE];
+    Etcdserverpb__MemberListResponse lists[LISTS];
+    char errors[SIZE][64], urls[SIZE][32], versions[SIZE][8];
+    char *error_of[SIZE], *url_of[SIZE], nothing[1];
+    size_t hash_rounds;
+};
+
+static inline struct bytes metrics_of(const char *text)
+{
+    return text == NULL ? BYTES_EMPTY : bytes_of(text, strlen(text) + 1);
+}
+
+static inline void make_list(struct world *w, enum list kind)
+{
+    w->lists[kind].members = w->pointers[kind];
+    for (size_t i = kind == WITHOUT_M1; i < w->cluster.count; i++) {
+        const struct fake *f = &w->row->m[i];
+        w->entries[kind][i] =
+            (Etcdserverpb__Member){.id = i + 1,
+                                   .name = f->nameless ? w->nothing : w->members[i].name,
+                                   .n_peerurls = 1,
+                                   .peerurls = &w->url_of[i],
+                                   .n_clienturls = !f->unstarted,
+                                   .islearner = f->learner || (kind == M1_AS_LEARNER && i == 0)};
+        w->pointers[kind][w->lists[kind].n_members++] = &w->entries[kind][i];
+    }
+}
+
+static inline void make_status(struct world *w, size_t i)
+{
+    const struct fake *f = &w->row->m[i];
+    const int64_t size = f->size != 0 ? f->size : QUOTA / 100;
+    (void)snprintf(w->errors[i], sizeof w->errors[i], "%s", f->error != NULL ? f->error : "");
+    (void)snprintf(w->versions[i], sizeof w->versions[i], "%s",
+                   f->version != NULL ? f->version : "3.7.1");
+    w->error_of[i] = w->errors[i];
+    w->headers[i].revision = f->revision != 0 ? f->revision : REVISION;
+    w->statuses[i][0] = w->statuses[i][1] =
+        (Etcdserverpb__StatusResponse){.header = &w->headers[i],
+                                       .version = f->brief ? w->nothing : w->versions[i],
+                                       .leader = !f->leaderless,
+                                       .raftindex = APPLIED - f->behind + f->busy,
+                                       .raftappliedindex = APPLIED - f->behind,
+                                       .n_errors = f->error != NULL,
+                                       .errors = &w->error_of[i],
+                                       .islearner = f->learner,
+                                       .dbsize = size,
+                                       .dbsizeinuse = size - f->unused,
+                                       .dbsizequota = QUOTA,
+                                       .dbsizeuncompressed = f->uncompressed,
+                                       .historyid = f->lineage,
+                                       .historycase = f->cause,
+                                       .datadiffers = f->data_differs};
+}
+
+static inline void make_member(struct world *w, size_t i)
+{
+    const struct fake *f = &w->row->m[i];
+    struct diagnosis_member *m = &w->members[i];
+    *m = (struct diagnosis_member){.id = i + 1,
+                                   .rc = f->down,
+                                   .foreign = f->foreign,
+                                   .login_stalls = f->login_stalls,
+                                   .why = {"why"}};
+    (void)snprintf(m->name, sizeof m->name, "m%zu", i + 1);
+    (void)snprintf(m->endpoint, sizeof m->endpoint, "%s", f->unstarted ? "" : "host:2379");
+    (void)snprintf(w->urls[i], sizeof w->urls[i], "%s",
+                   f->peer_url != NULL ? f->peer_url : "http://host:2380");
+    w->url_of[i] = w->urls[i];
+    w->cluster.members[i] = m;
+    make_status(w, i);
+    if (f->down < 0 || f->unstarted || f->foreign) return;
+    m->status = &w->statuses[i][0];
+    if (!f->learner && f->list != NO_LIST) m->members = &w->lists[f->list];
+    w->cluster.has_members |= m->members != NULL;
+}
+
+static inline void make_world(struct world *w, const struct row *row)
+{
+    *w = (struct world){.row = row, .cluster.count = row->count != 0 ? row->count : SIZE};
+    for (size_t i = 0; i < w->cluster.count; i++)
+        make_member(w, i);
+    for (enum list kind = 0; kind < LISTS; kind++)
+        make_list(w, kind);
+}
+
+static inline void read_at(struct world *w, size_t i, int rc)
+{
+    struct diagnosis_member *m = &w->members[i];
+    m->read_rc = rc;
+    m->serves = !w->row->m[i].learner && (rc == 0 || rc == E_PERMISSION_DENIED);
+    if (rc == 0) m->read_revision = w->headers[i].revision;
+}
+
+static inline void hash_at(struct world *w, struct diagnosis *d, size_t i)
+{
+    const struct fake *f = &w->row->m[i];
+    const bool later = w->hash_rounds > 1 && f->later_compacted != 0;
+    assert_true(w->members[i].serves);
+    read_at(w, i, f->later_read_rc);
+    w->members[i].serves = true;
+    if (diagnosis_lacks_revision(d, &w->members[i])) return;
+    w->hashes[i].hash = f->hash;
+    w->hashes[i].compact_revision = later ? f->later_compacted : f->compacted;
+    d->answers[i].hash = f->hash_rc == 0 ? &w->hashes[i] : NULL;
+    d->answers[i].hash_rc = f->hash_rc;
+}
+
+static inline void answer(struct world *w, struct diagnosis *d, enum diagnosis_query query,
+                          size_t i)
+{
+    const struct fake *f = &w->row->m[i];
+    struct diagnosis_member *m = &w->members[i];
+    struct diagnosis_answer *a = &d->answers[i];
+    assert_non_null(m->status);
+    a->earlier = m->status;
+    m->status = &w->statuses[i][m->status == &w->statuses[i][0]];
+    if (query == DIAGNOSIS_SAMPLE) {
+        read_at(w, i, f->read_rc);
+        m->metrics = metrics_of(f->metrics);
+    }
+    if (query == DIAGNOSIS_HASH) hash_at(w, d, i);
+    if (query == DIAGNOSIS_METRICS && f->later_metrics != NULL)
+        m->metrics = metrics_of(f->later_metrics);
+    if (query == DIAGNOSIS_MEMBERS)
+        a->members = f->list_changes ? &w->lists[RIGHT_LIST] : m->members;
+    if (query == DIAGNOSIS_PEER_URLS) a->dials[0] = f->dial_rc;
+    if (query == DIAGNOSIS_CERTIFICATES && f->expires_s != 0)
+        diagnosis_note_expiry(&a->certificate, f->expires_s, bytes_str("CN=served"));
+}
+
+/* Answers until the diagnosis is done. Returns the number of queries. */
+static inline size_t examine(struct world *w, struct diagnosis *d)
+{
+    size_t count = 0;
+    for (enum diagnosis_query q; (q = diagnosis_next(d)) != DIAGNOSIS_DONE; count++) {
+        assert_true(count < QUERIES_MAX);
+        w->hash_rounds += q == DIAGNOSIS_HASH;
+        for (size_t i = 0; i < w->cluster.count; i++) {
+            if (d->asked[i]) answer(w, d, q, i);
+        }
+        if (q != DIAGNOSIS_CERTIFICATES) continue;
+        d->now_s = NOW_S;
+        if (w->row->own_expires_s != 0)
+            diagnosis_note_expiry(&d->own_certificate, w->row->own_expires_s, bytes_str("CN=own"));
+    }
+    return count;
+}
+
+static inline struct diagnosis_limits limits_of(const struct row *row)
+{
+    const int64_t ms = INT64_C(1000000);
+    return (struct diagnosis_limits){
+        1000, QUOTA / 10, 10 * ms, 100 * ms, 30 * DAY_S * 1000 * ms, row->strict};
+}
+
+static inline void expect_finding(const char *row, const struct diagnosis_finding *f,
+                                  const char *expected)
+{
+    static const char *const SEVERITIES[] = {"ok", "skipped", "warning", "broken"};
+    struct errmsg head;
+    struct errmsg text;
+    errmsg_set(&head, "%s %s: ", SEVERITIES[f->severity],
+               f->member != NULL ? f->member->name : "-");
+    errmsg_set(&text, "%s | %s", f->message.text, f->next_step != NULL ? f->next_step : "");
+    const size_t len = strlen(head.text);
+    if (expected == NULL || strncmp(expected, head.text, len) != 0 ||
+        strstr(text.text, expected + len) == NULL)
+        fail_msg("%s: expected \"%s\", but found \"%s%s\"", row,
+                 expected != NULL ? expected : "nothing more", head.text, text.text);
+}
+
+static inline void expect_row(const char *check, const struct row *row)
+{
+    const struct diagnosis_limits limits = limits_of(row);
+    struct test_heap heap;
+    struct world w;
+    size_t seen = 0;
+    test_heap_init(&heap);
+    make_world(&w, row);
+    struct diagnosis *d = diagnosis_new(&heap.alloc, &w.cluster, &limits);
+    (void)examine(&w, d);
+    const struct diagnosis_finding *findings = (const void *)d->findings.data;
+    for (size_t i = 0; i < d->findings.len / sizeof *findings; i++) {
+        if (strcmp(findings[i].check, check) != 0) continue;
+        expect_finding(row->name, &findings[i], seen <= SIZE ? row->findings[seen] : NULL);
+        seen++;
+    }
+    if (seen <= SIZE && row->findings[seen] != NULL)
+        fail_msg("%s: \"%s\" is missing", row->name, row->findings[seen]);
+    diagnosis_free(d);
+    test_heap_check_empty(&heap);
+}
+
+#define EXPECT_ROWS(check, rows)                                                                   \
+    for (size_t at = 0; at < sizeof(rows) / sizeof *(rows); at++)                                  \
+    expect_row(check, &(rows)[at])
+
+#endif

@@ -1,0 +1,155 @@
+/* Alarms, conditions, and the members' disks and memory. */
+#include "fixture.h"
+
+static void an_alarm_gets_its_likely_cause(void **state)
+{
+    static const struct row ROWS[] = {
+        {.name = "healthy", .findings = {"ok -: none is active"}},
+        {.name = "quota",
+         .m = {[0] = {.error = "memberID:1 alarm:NOSPACE", .size = QUOTA}},
+         .findings = {"broken -: NOSPACE on m1: puts are refused; its store is at 100% of the "
+                      "quota of 1.0 GB"}},
+        {.name = "large put",
+         .m = {[0] = {.error = "memberID:1 alarm:NOSPACE"}},
+         .findings = {"broken -: whether the largest writes fit"}},
+        {.name = "disk",
+         .m = {[0] = {.error = "memberID:1 alarm:NOSPACE",
+                      .metrics = "etcd_server_disk_room_bytes 1000\n"}},
+         .findings = {"broken -: because its disk is full"}},
+        {.name = "of a silent member",
+         .m = {[0] = {.down = E_DEADLINE_EXCEEDED}, [1] = {.error = "memberID:1 alarm:NOSPACE"}},
+         .findings = {"broken -: check that member's disk and quota"}},
+        {.name = "corrupt",
+         .m = {[0] = {.error = "memberID:9 alarm:CORRUPT"}},
+         .findings = {"broken -: CORRUPT on an unknown member"}},
+    };
+    EXPECT_ROWS("alarms", ROWS);
+}
+
+static void a_condition_is_broken_if_it_fails_probes(void **state)
+{
+    static const struct row ROWS[] = {
+        {.name = "healthy", .findings = {"ok -: no member has stepped aside"}},
+        {.name = "diverged",
+         .m = {[2] = {.error = "condition:diverged", .read_rc = E_STEPPED_ASIDE}},
+         .findings = {"broken m3: has stepped aside"}},
+        {.name = "slow",
+         .m = {[2] = {.error = "condition:disk_slow"}},
+         .findings = {"warning m3: has stepped aside"}},
+        {.name = "of a later release",
+         .m = {[2] = {.error = "condition:new"}},
+         .findings = {"warning m3: has stepped aside: new"}},
+        {.name = "WAL",
+         .m = {[0] = {.metrics = "etcd_server_scrub_wal_damaged 1\n"}},
+         .findings = {"warning m1: its WAL is damaged"}},
+        {.name = "store",
+         .m = {[0] = {.metrics = "etcd_mvcc_db_damaged_reads_total 1\n"}},
+         .findings = {"broken m1: its store is damaged"}},
+        {.name = "repaired",
+         .m = {[0] = {.metrics = "etcd_mvcc_db_damaged_reads_total 1\n"
+                                 "etcd_mvcc_db_damaged 0\n"}},
+         .findings = {"ok -: no member"}},
+    };
+    EXPECT_ROWS("condition", ROWS);
+}
+
+static void the_quota_warns_before_it_is_full(void **state)
+{
+    static const struct row ROWS[] = {
+        {.name = "below",
+         .m = {[0] = {.size = QUOTA / 100 * 79}},
+         .findings = {"ok -: at 79% of its quota |"}},
+        {.name = "at the limit",
+         .m = {[0] = {.size = QUOTA / 100 * 80}},
+         .findings = {"warning m1: 800 MB is 80% of the quota"}},
+        {.name = "history",
+         .m = {[0] = {.metrics = "etcd_debugging_mvcc_current_revision 3\n"}},
+         .findings = {"ok -: history: 3 revisions |"}},
+        {.name = "compacted",
+         .m = {[0] = {.metrics = "etcd_debugging_mvcc_current_revision 3\n"
+                                 "etcd_debugging_mvcc_compact_revision 2\n"}},
+         .findings = {"ok -: history: 1 revision |"}},
+        {.name = "uncompressed",
+         .m = {[0] = {.uncompressed = QUOTA + 1}},
+         .findings = {"warning m1: before you go back to upstream"}},
+        {.name = "reserve",
+         .m = {[0] = {.metrics = "etcd_server_quota_reserve_stage 1\n"},
+               [1] = {.metrics = "etcd_server_quota_reserve_stage 2\n"},
+               [2] = {.metrics = "etcd_server_quota_reserve_stage 3\n"}},
+         .findings = {"warning m1: large writes are", "broken m2: and new keys are",
+                      "broken m3: nearly all writes"}},
+        {.name = "exhausted",
+         .m = {[0] = {.metrics = "etcd_server_quota_compaction_exhausted 1\n"}},
+         .findings = {"warning m1: only the last minute"}},
+    };
+    EXPECT_ROWS("quota", ROWS);
+}
+
+static void memory_is_judged_by_its_stage(void **state)
+{
+    static const struct row ROWS[] = {
+        {.name = "healthy", .findings = {"ok -: no member reports"}},
+        {.name = "stages",
+         .m = {[0] = {.metrics = "etcd_server_memory_shedding 1\n"},
+               [1] = {.metrics = "etcd_server_memory_shedding 2\n"}},
+         .findings = {"warning m1: large requests", "broken m2: writes, ranges"}},
+    };
+    EXPECT_ROWS("memory", ROWS);
+}
+
+static void free_pages_must_be_many_and_half_of_the_store(void **state)
+{
+    static const struct row ROWS[] = {
+        {.name = "few",
+         .m = {[0] = {.size = QUOTA / 9, .unused = QUOTA / 10}},
+         .findings = {"ok -: at most 100 MB"}},
+        {.name = "less than half",
+         .m = {[0] = {.size = QUOTA, .unused = QUOTA / 3}},
+         .findings = {"ok -: at most 333 MB"}},
+        {.name = "both",
+         .m = {[0] = {.size = QUOTA, .unused = QUOTA / 2}},
+         .findings = {"warning m1: 500 MB of its store of 1.0 GB"}},
+    };
+    EXPECT_ROWS("reclaimable", ROWS);
+}
+
+static void syncs_are_judged_by_their_99th_percentile(void **state)
+{
+    static const struct row ROWS[] = {
+        {.name = "no metrics", .count = 1, .findings = {"skipped m1: does not serve /metrics"}},
+        {.name = "few",
+         .m = {[0] = {.metrics = "etcd_disk_wal_fsync_duration_seconds_count 99\n"}},
+         .count = 1,
+         .findings = {"skipped -: 100 times yet"}},
+        {.name = "fast",
+         .m = {[0] = {.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"
+                                 "etcd_disk_wal_fsync_recent_p99_seconds 0.002\n"}},
+         .count = 1,
+         .findings = {"ok -: at most 2.0 ms"}},
+        {.name = "slow",
+         .m = {[0] = {.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"
+                                 "etcd_disk_wal_fsync_recent_p99_seconds 0.04\n"}},
+         .count = 1,
+         .findings = {"warning m1: recent WAL syncs is 40.0 ms"}},
+        {.name = "upstream",
+         .m = {[0] = {.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"
+                                 "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.01\"} 98\n"
+                                 "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.03\"} 100\n"}},
+         .count = 1,
+         .findings = {"warning m1: since it started is 20.0 ms"}},
+    };
+    EXPECT_ROWS("sync-latency", ROWS);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_alarm_gets_its_likely_cause),
+        cmocka_unit_test(a_condition_is_broken_if_it_fails_probes),
+        cmocka_unit_test(the_quota_warns_before_it_is_full),
+        cmocka_unit_test(memory_is_judged_by_its_stage),
+        cmocka_unit_test(free_pages_must_be_many_and_half_of_the_store),
+        cmocka_unit_test(syncs_are_judged_by_their_99th_percentile),
+    };
+    return cmocka_run_group_tests_name("diagnosis: resources", tests, NULL, NULL);
+}

@@ -1,0 +1,56 @@
+/* The run as a whole: its queries, its skipped checks, and its memory. */
+#include "fixture.h"
+#include "plain_heap.h"
+
+static void a_healthy_cluster_needs_five_queries(void **state)
+{
+    static const struct row ROW = {.name = "healthy"};
+    const struct diagnosis_limits limits = limits_of(&ROW);
+    struct world w;
+    make_world(&w, &ROW);
+    struct diagnosis *d = diagnosis_new(&plain_heap, &w.cluster, &limits);
+    assert_int_equal(examine(&w, d), 5);
+    assert_int_equal(diagnosis_next(d), DIAGNOSIS_DONE);
+    diagnosis_free(d);
+}
+
+static void checks_without_facts_are_listed_as_skipped(void **state)
+{
+    static const struct row ROW = {.m = {{.down = E_TIMEOUT}}, .count = 1};
+    const struct diagnosis_limits limits = limits_of(&ROW);
+    struct world w;
+    make_world(&w, &ROW);
+    struct diagnosis *d = diagnosis_new(&plain_heap, &w.cluster, &limits);
+    (void)examine(&w, d);
+    assert_int_equal(d->findings.len, sizeof(struct diagnosis_finding));
+    assert_int_equal(d->skipped_count, DIAGNOSIS_CHECKS_MAX - 2);
+    assert_string_equal(d->skipped[0], "leader");
+    diagnosis_free(d);
+}
+
+static void run_with(struct test_heap *heap, void *arg)
+{
+    static const struct row ROW = {.m = {{.hash = 1}}};
+    const struct diagnosis_limits limits = limits_of(&ROW);
+    struct world w;
+    make_world(&w, &ROW);
+    struct diagnosis *d = diagnosis_new(&heap->alloc, &w.cluster, &limits);
+    if (d != NULL) (void)examine(&w, d);
+    assert_int_equal(d == NULL ? E_NOMEM : d->rc, heap->failure_count > 0 ? E_NOMEM : 0);
+    diagnosis_free(d);
+}
+
+static void every_allocation_may_fail(void **state)
+{
+    assert_true(test_heap_every_failure(run_with, NULL) > 2);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_healthy_cluster_needs_five_queries),
+        cmocka_unit_test(checks_without_facts_are_listed_as_skipped),
+        cmocka_unit_test(every_allocation_may_fail),
+    };
+    return cmocka_run_group_tests_name("diagnosis: run", tests, NULL, NULL);
+}
