@@ -87,6 +87,8 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
     if (rc < 0) return rc;
     rc = open_files(s, st, em);
     if (rc < 0 && !st->wal_exists) server__undo(s, &st->undo);
+    if (rc == 0) rc = server__boot_force(s, st, em);
+    if (rc > 0) rc = open_files(s, st, em);
     if (rc < 0) return rc;
     rc = server__boot_defragment(s, em);
     if (rc == 0) rc = server__store_lock(s, em);

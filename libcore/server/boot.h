@@ -10,6 +10,7 @@
 /* The contents of the data directory, as far as the start has read them. */
 struct start {
     bool wal_exists;
+    bool forced; /* by this start's flag, or by that of an interrupted one */
     struct storage_start files;
     struct store_start store;
     struct first_cluster first;
@@ -20,6 +21,10 @@ struct start {
 /* Blocks, and logs why, while another process holds the lock of the store or of the WAL.
  * Errors: as datadir_check_restored(), if that process has left a restore unfinished. */
 int server__boot_await_locks(const struct server *s, struct errmsg *em);
+
+/* Takes the steps of storage/force.h and storage/raise.h on the opened files. Returns 1 if it has
+ * closed them, so that they must be opened again, and otherwise 0. Errors: those of the steps. */
+int server__boot_force(struct server *s, struct start *st, struct errmsg *em);
 
 /* Creates the raft half and the apply half of the node from the opened files.
  * Errors: E_NOMEM, E_CONFIG, E_CORRUPT, and those of the WAL. */

@@ -177,7 +177,7 @@ void server__boot_warn_of_force(const struct server *s, const struct start *st)
         s->config->allow_repeated_force
             ? "--force-new-cluster is set, so every start removes all other members from the "
               "cluster"
-            : "--force-new-cluster is set, so a start is refused once members have been added",
+            : "--force-new-cluster is set, so a start is refused once two voters have been added",
         LOGF_STR("advice", "remove the setting now, before you add members"));
     const struct member *self = membership_find(st->store.state.members, s->member_id);
     if (self != NULL) warn_of_old_urls(s, self);

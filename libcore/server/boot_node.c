@@ -4,7 +4,6 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "base/limits.h"
-#include "health/verdict.h"
 #include "server/boot.h"
 #include "server/cluster/changes.h"
 #include "storage/marks.h"
@@ -69,16 +68,9 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .wal_path = s->dir.wal,
                  .store_path = s->dir.db},
         .first = st->first.members,
-        .first_count = st->first.count,
-        .force_new_cluster = s->rejoin.forces,
-        .checks_force = !c->allow_repeated_force,
-        .token = bytes_str(c->initial_cluster_token)};
+        .first_count = st->first.count};
     os_rand.fill(os_rand.arg, &o.node.seed, sizeof o.node.seed);
-    rc = storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
-    const bool forces_non_voter = rc == E_CONFIG && o.force_new_cluster;
-    if (forces_non_voter) server__advise(s, "keep,force,restore");
-    if (rc == E_EXIST) server__advise(s, health_cause_text(HEALTH_FORCED_BEFORE)->code);
-    return rc;
+    return storage_new_raft(&st->files, &st->store.state, &o, &s->raft.node, em);
 }
 
 static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
@@ -149,7 +141,7 @@ int server__boot_node(struct server *s, struct start *st, struct errmsg *em)
                                          .backend = &s->store.backend,
                                          .fresh = storage_is_fresh(&st->files, &st->store.state),
                                          .new_wal = !st->wal_exists,
-                                         .forced = s->rejoin.forces,
+                                         .forced = st->forced,
                                          .listens = may_have_peers(s->config),
                                          .awaits_founders = awaits_founders(s, st),
                                          .wall_ms = (int64_t)start_ms,

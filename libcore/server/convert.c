@@ -195,7 +195,7 @@ static int check_force(struct server *s, const struct membership *members, struc
                                           bytes_str(s->config->initial_cluster_token)};
     const struct storage storage = server__storage(s);
     const struct node_disk_state without_log = {.entry_count = 0};
-    if (s->config->allow_repeated_force || membership_count(members) <= 1) return 0;
+    if (s->config->allow_repeated_force) return 0;
     const int rc = storage_check_force(&storage, self, members, &without_log, em);
     if (rc < 0) server__advise(s, health_cause_text(HEALTH_FORCED_BEFORE)->code);
     return rc;

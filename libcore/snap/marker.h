@@ -26,6 +26,7 @@ enum snap_marker {
     SNAP_MARKER_COMPACTION,         /* maintenance/compaction.h */
     SNAP_MARKER_SCRUB,              /* scrub/scrub.h */
     SNAP_MARKER_LAST_START,         /* storage/force.h */
+    SNAP_MARKER_RAISE,              /* storage/raise.h */
     SNAP_MARKERS
 };
 

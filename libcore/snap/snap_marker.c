@@ -39,6 +39,8 @@ static const struct {
     [SNAP_MARKER_COMPACTION] = {"auto-compaction", HINT, SNAP_AT_NEW_WAL | SNAP_AT_CONVERSION},
     [SNAP_MARKER_SCRUB] = {"scrub", HINT, 0},
     [SNAP_MARKER_LAST_START] = {"last-start", DURABLE, SNAP_AT_CONVERSION},
+    /* The revision is raised, or cannot be. */
+    [SNAP_MARKER_RAISE] = {"raise", DURABLE, SNAP_AT_NEW_WAL | SNAP_AT_CONVERSION},
 };
 
 const char *snap_marker_name(enum snap_marker m)

@@ -2,6 +2,7 @@
  *
  *      storage_finish_install(), if there is a WAL (storage/transfer.h)
  *      storage_open()
+ *      storage_force() (storage/force.h), and storage_raise() (storage/raise.h)
  *      storage_new_raft(), storage_new_apply()
  *      storage_start_deinit()
  *
@@ -119,6 +120,10 @@ int storage_sync_files(const struct storage *s, struct errmsg *em);
 int storage_members_of_wal(const struct storage_start *st, struct membership **out,
                            struct errmsg *em);
 
+/* Returns the open WAL and `state` as node takes them, without `conf`. It borrows from `st`. */
+struct node_disk_state storage_disk_state(const struct storage_start *st,
+                                          const struct storage_state *state);
+
 /* Returns true if the member has no state yet, and so bootstraps or joins. */
 bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state);
 
@@ -126,13 +131,9 @@ struct storage_raft_opts {
     struct node_raft_opts node;
     const struct member *first; /* of a fresh member: those of its new cluster; none if it joins */
     size_t first_count;
-    bool force_new_cluster;
-    bool checks_force;  /* by storage_check_force(), before any member is removed */
-    struct bytes token; /* for that check */
 };
 
-/* Gives the raft half.
- * Errors: E_CONFIG a forced member is not a voter; E_NOMEM, E_CORRUPT, E_TOOBIG; of the WAL. */
+/* Gives the raft half. Errors: E_NOMEM, E_CORRUPT, E_TOOBIG. */
 int storage_new_raft(const struct storage_start *st, const struct storage_state *state,
                      const struct storage_raft_opts *opts, struct node_raft **out,
                      struct errmsg *em);

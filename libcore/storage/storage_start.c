@@ -1,5 +1,4 @@
 /* From the files of a member to its node (storage/start.h; doc/spec/walkthroughs.md, 1 and 3). */
-#include "storage/force.h"
 #include "storage/start.h"
 
 #include <inttypes.h>
@@ -221,8 +220,8 @@ static raft_term term_of_store(const struct storage_state *state)
     return cluster == ETCD_VERSION(3, 4) ? 0 : state->consistent_term;
 }
 
-static struct node_disk_state disk_state(const struct storage_start *st,
-                                         const struct storage_state *state)
+struct node_disk_state storage_disk_state(const struct storage_start *st,
+                                          const struct storage_state *state)
 {
     return (struct node_disk_state){.hard_state = st->contents.hard_state,
                                     .snapshot_index = st->snapshot.index,
@@ -235,7 +234,7 @@ static struct node_disk_state disk_state(const struct storage_start *st,
 
 bool storage_is_fresh(const struct storage_start *st, const struct storage_state *state)
 {
-    const struct node_disk_state disk = disk_state(st, state);
+    const struct node_disk_state disk = storage_disk_state(st, state);
     return node_never_started(&disk);
 }
 
@@ -257,7 +256,7 @@ int storage_check_entries(struct storage_start *st, const struct storage_state *
 {
     struct raft_conf_state conf;
     struct raft_restored restored;
-    struct node_disk_state disk = disk_state(st, state);
+    struct node_disk_state disk = storage_disk_state(st, state);
     disk.conf = &conf;
     int rc = node_conf_of_members(state->members, &conf);
     if (rc == 0) rc = node_restore(&disk, &restored, em);
@@ -278,49 +277,6 @@ static int bootstrap(const struct storage_raft_opts *o, struct node_raft **out, 
     return rc;
 }
 
-static void log_removal(const struct log *log, const struct membership *members,
-                        const struct raft_entry *removal)
-{
-    struct pb_conf_change cc;
-    struct errmsg name = {""};
-    struct errmsg url = {""};
-    if (pb_conf_change_decode(rcbuf_bytes(removal->data), &cc) < 0) return;
-    const struct member *m = membership_find(members, cc.node_id);
-    if (m != NULL) errmsg_set(&name, "%.*s", (int)m->name.len, m->name.data);
-    if (m != NULL && m->peer_url_count > 0)
-        errmsg_set(&url, "%.*s", (int)m->peer_urls[0].len, m->peer_urls[0].data);
-    LOG(log, LOG_WARN, "--force-new-cluster removes a member from the cluster",
-        LOGF_HEX("removed-member-id", cc.node_id), LOGF_STR("name", name.text),
-        LOGF_STR("peer-url", url.text),
-        LOGF_STR("advice", "if that is a mistake, remove the setting, stop that member, move its "
-                           "data directory away, and add it again"),
-        LOGF_STR("advice-code", "keep,replace-peer"));
-}
-
-/* Removes the other members. `*entries` is given as by node_force_new_cluster(). */
-static int force_new_cluster(const struct storage_start *st, const struct membership *members,
-                             const struct node_disk_state *disk,
-                             const struct storage_raft_opts *opts, struct raft_restored *restored,
-                             struct raft_entry **entries, struct errmsg *em)
-{
-    ASSERT(st->wal != NULL);
-    const struct wal_opts *o = st->storage.opts;
-    int removed = node_force_new_cluster(o->alloc, st->member_id, disk, restored, entries, em);
-    if (removed <= 0) return removed;
-    const struct storage_identity self = {st->cluster_id, st->member_id, opts->token};
-    int rc = opts->checks_force ? storage_check_force(&st->storage, self, members, disk, em) : 0;
-    if (rc < 0) return rc;
-    LOG(o->log, LOG_WARN, "forcing restart member", LOGF_HEX("cluster-id", st->cluster_id),
-        LOGF_HEX("local-member-id", st->member_id), LOGF_INT("removed-members", removed),
-        LOGF_UINT("commit-index", restored->hard_state.commit));
-    ASSERT((size_t)removed <= restored->entry_count);
-    size_t kept = restored->entry_count - (size_t)removed;
-    for (size_t i = kept; i < restored->entry_count; i++)
-        log_removal(o->log, members, &(*entries)[i]);
-    rc = wal_save(st->wal, &restored->hard_state, *entries + kept, (size_t)removed, em);
-    return rc < 0 ? rc : wal_sync(st->wal, em);
-}
-
 int storage_new_raft(const struct storage_start *st, const struct storage_state *state,
                      const struct storage_raft_opts *opts, struct node_raft **out,
                      struct errmsg *em)
@@ -328,9 +284,8 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     if (storage_is_fresh(st, state)) return bootstrap(opts, out, em);
     struct raft_conf_state conf;
     struct raft_restored restored;
-    struct raft_entry *forced = NULL;
     struct node_raft_opts node = opts->node;
-    struct node_disk_state disk = disk_state(st, state);
+    struct node_disk_state disk = storage_disk_state(st, state);
     disk.conf = &conf;
     int rc = node_conf_of_members(state->members, &conf);
     if (rc == 0) rc = node_restore(&disk, &restored, em);
@@ -345,9 +300,7 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
     node.barrier_index = barrier(st, state);
     node.sizes = &st->sendable.sizes;
     node.terms = &st->sendable.terms;
-    if (opts->force_new_cluster)
-        rc = force_new_cluster(st, state->members, &disk, opts, &restored, &forced, em);
-    if (rc == 0) rc = node_raft_new(&node, &restored, NULL, 0, out, em);
+    rc = node_raft_new(&node, &restored, NULL, 0, out, em);
     if (rc == 0 && (st->awaits_repair || st->damaged_index != 0)) {
         /* Clients may have seen every committed entry. */
         struct node_to_raft damaged = {.kind = NODE_DAMAGED,
@@ -356,7 +309,6 @@ int storage_new_raft(const struct storage_start *st, const struct storage_state 
         if (damaged.index < st->damaged_index) damaged.index = st->damaged_index;
         rc = node_raft_note(*out, &damaged);
     }
-    if (forced != NULL) raft_entries_free(st->storage.opts->alloc, forced, restored.entry_count);
     return rc;
 }
 

@@ -9,6 +9,13 @@
 
 enum { META_ROW_BYTES_MAX = 64 * 1024, CONF_STATE_BYTES_MAX = 1024 * 1024 };
 
+static void no_other_thread(void *arg)
+{
+}
+
+const struct rwlock storage_unshared = {no_other_thread, no_other_thread, no_other_thread,
+                                        no_other_thread, NULL};
+
 static uint64_t number_of(struct bytes value)
 {
     return value.len == 8 ? endian_load_be64(value.data) : 0;

@@ -4,17 +4,11 @@
 
 enum { ANY_HEARTBEAT_MS = 100, ANY_ELECTION_MS = 1000 }; /* no check depends on them */
 
-static void no_other_thread(void *arg)
-{
-}
-
 int storage_trial_init(struct storage_trial *t, const struct alloc *alloc)
 {
-    static const struct rwlock unshared = {no_other_thread, no_other_thread, no_other_thread,
-                                           no_other_thread, NULL};
     *t = (struct storage_trial){.state.members = NULL};
     const struct storage_load_opts opts = {
-        .mvcc = {.alloc = alloc, .index_lock = &unshared, .backend = &t->face},
+        .mvcc = {.alloc = alloc, .index_lock = &storage_unshared, .backend = &t->face},
         .heartbeat_ms = ANY_HEARTBEAT_MS,
         .election_ms = ANY_ELECTION_MS};
     return storage_load_begin(&t->load, &opts, &t->state);

@@ -46,6 +46,9 @@ int storage_check_versions(struct bytes storage, struct bytes cluster, struct er
 struct apply_start storage_apply_start(const struct storage_state *state);
 etcd_version storage_version(const struct storage_state *state);
 
+/* The lock of tables that only one thread uses. It does nothing. */
+extern const struct rwlock storage_unshared;
+
 struct storage_load_opts {
     struct mvcc_opts mvcc;      /* `on_lease` and `arg` are set here */
     struct lease_config leases; /* likewise `ttl_s_min` and `retry_ns` */

@@ -102,7 +102,7 @@ static int on_snapshot(struct survey *s, const struct wal_step *step)
 {
     const struct change c = {step->snapshot.index, wal_change_of(step->record.data)};
     if (c.index <= s->start && c.index > s->rl->snapshot) s->rl->snapshot = c.index;
-    if (c.index < s->start || (c.what.compacted == 0 && c.what.imported == 0)) return 0;
+    if (c.index < s->start || (c.what.compacted | c.what.imported | c.what.raised) == 0) return 0;
     return buf_put(&s->rl->changes, &c, sizeof c);
 }
 
@@ -234,6 +234,7 @@ struct wal_change offline__replay_log_changes(const struct offline__replay_log *
     for (size_t i = 0; i < rl->changes.len / sizeof *all && all[i].index <= index; i++) {
         if (all[i].what.compacted > sum.compacted) sum.compacted = all[i].what.compacted;
         if (all[i].what.imported > sum.imported) sum.imported = all[i].what.imported;
+        if (all[i].what.raised > sum.raised) sum.raised = all[i].what.raised;
     }
     return sum;
 }

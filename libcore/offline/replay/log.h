@@ -1,6 +1,6 @@
 /* The part of a WAL that a replay can use: the entries of the raft log (wal/wal_log.h) from a start
- * index up to the first gap or damage, and the changes that offline tools have made between those
- * entries. Internal to the module.
+ * index up to the first gap or damage, and the changes that offline tools and forced starts have
+ * made between those entries. Internal to the module.
  *
  * Thread: one at a time. */
 #ifndef OFFLINE_REPLAY_LOG_H

@@ -208,6 +208,12 @@ static bool has_started(void *arg, uint64_t member_id)
     return offline__replay_log_has_started(&c->log, member_id);
 }
 
+static int64_t raised(void *arg, raft_index index)
+{
+    const struct recovery *c = arg;
+    return offline__replay_log_changes(&c->log, index).raised;
+}
+
 static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
 {
     const struct offline_restore_replay *r = c->replay;
@@ -215,6 +221,7 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
     const struct offline__replay replay = {
         .next = next_entry,
         .has_started = has_started,
+        .raised = raised,
         .arg = c,
         .commit = c->log.commit,
         .member_id = c->log.member_id,
@@ -232,6 +239,13 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
     return rc;
 }
 
+static const char *why_not_reached(const struct recovery *c)
+{
+    if (offline__replay_log_changes(&c->log, c->done.index).raised > c->done.revision)
+        return "--force-new-cluster has skipped it";
+    return c->log.gap.text[0] != '\0' ? c->log.gap.text : "the committed entries end before it";
+}
+
 static int check_target(const struct recovery *c, struct errmsg *em)
 {
     const struct offline_restore_replay *r = c->replay;
@@ -242,7 +256,7 @@ static int check_target(const struct recovery *c, struct errmsg *em)
     if (r->wants_end && gap[0] != '\0') wanted = 0;
     if (wanted == 0 ? gap[0] == '\0' || r->ends_at_gap : wanted == reached) return 0;
     if (r->or_less && reached < wanted && gap[0] == '\0') return 0;
-    const char *cause = gap[0] != '\0' ? gap : "the committed entries end before it";
+    const char *cause = why_not_reached(c);
     if (wanted == 0) {
         errmsg_set(em, "%s", gap);
     } else {

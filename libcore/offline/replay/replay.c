@@ -1,8 +1,5 @@
 /* A member without raft, threads or clients; see replay.h.
  *
- * Unless the caller asks for it to be run, a compaction among the entries is left as a scheduled
- * one, which every reader honours.
- *
  * Without its damaged rows, a store would compare other versions and make other revisions than the
  * member did. So it is copied with them, and used as a server uses it: the index knows their keys,
  * and an entry that needs their content fails. If the keys are unknown, the copy lacks the rows,
@@ -12,28 +9,24 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "auth/live.h"
 #include "backend/backend.h"
 #include "base/assert.h"
 #include "base/err.h"
-#include "base/limits.h"
 #include "convert/copy.h"
 #include "lease/lease.h"
 #include "login/clear_password.h"
 #include "login/password.h"
-#include "mvcc/compact.h"
-#include "node/node.h"
+#include "mvcc/raise.h"
 #include "offline/db_file.h"
 #include "offline/replay/evidence.h"
 #include "os/rand.h"
 #include "os/rwlock.h"
 #include "os/signal.h"
 #include "snap/datadir.h"
-#include "storage/tables.h"
-#include "wal/wal_conf.h"
+#include "storage/applier.h"
 
 enum { HEARTBEAT_MS_DEFAULT = 100, ELECTION_MS_DEFAULT = 1000, LEARNERS_MAX_DEFAULT = 1 };
-enum { STEPS_PER_CALL = 4096, COPY_PIECE_BYTES = 1 << 18 };
+enum { COPY_PIECE_BYTES = 1 << 18 };
 
 enum copy_kind { COPY_INTACT, COPY_WITH_DAMAGE, COPY_WITH_LOSSES };
 
@@ -47,9 +40,7 @@ struct replay {
     struct storage_load load;
     struct storage_state state;
     struct mvcc *mvcc; /* that of `load` */
-    struct os_rwlock auth_lock;
-    struct auth_live *auth;
-    struct apply *apply;
+    struct storage_applier applier;
     struct errmsg *em;
 };
 
@@ -96,11 +87,6 @@ static int load_tables(struct replay *p, const char *path)
     return storage_load_end(&p->load, p->em);
 }
 
-static bool nobody_waits(void *arg, uint64_t request_id)
-{
-    return false;
-}
-
 static int hash_password(void *arg, struct bytes password, struct buf *hash_base64)
 {
     const struct replay *p = arg;
@@ -112,107 +98,21 @@ static int hash_password(void *arg, struct bytes password, struct buf *hash_base
     return rc;
 }
 
-/* Nobody logs in, so no tokens are kept. */
-static int load_auth(struct replay *p)
-{
-    const struct auth_live_opts opts = {
-        .alloc = p->o->alloc, .lock = &p->auth_lock.face, .hash = hash_password, .hash_arg = p};
-    return auth_live_new(&opts, &p->auth);
-}
-
 static int load_apply(struct replay *p)
 {
-    const struct apply_config config = {.member_id = p->r->member_id,
-                                        .mvcc = p->mvcc,
-                                        .leases = p->load.leases,
-                                        .quota_bytes = -1,
-                                        .learners_max = RAFT_MEMBERS_MAX,
-                                        .auth_live = p->auth,
-                                        .waits = nobody_waits,
-                                        .alloc = p->o->alloc};
-    const struct apply_start start = storage_apply_start(&p->state);
-    return apply_new(&config, &start, &p->apply, p->em);
+    const struct storage_applier_opts o = {.alloc = p->o->alloc,
+                                           .backend = &p->backend,
+                                           .mvcc = p->mvcc,
+                                           .leases = p->load.leases,
+                                           .state = &p->state,
+                                           .member_id = p->r->member_id,
+                                           .hash = hash_password,
+                                           .hash_arg = p,
+                                           .compacts = p->r->compact};
+    return storage_applier_open(&p->applier, &o, p->em);
 }
 
 /* --- applying --------------------------------------------------------------------------------- */
-
-static int commit_portion(struct replay *p, const struct mvcc_portion *portion)
-{
-    struct backend_tx *tx = NULL;
-    int rc = p->backend.begin(p->backend.arg, &tx, p->em);
-    if (rc < 0) return rc;
-    rc = mvcc_portion_write(portion, &p->backend, tx, p->em);
-    if (rc == 0) return p->backend.commit(tx, p->em);
-    p->backend.abort(tx);
-    return rc;
-}
-
-/* Frees `job` in any case. */
-static int run_compaction(struct replay *p, struct mvcc_compact *job)
-{
-    int rc = 0;
-    for (int more = 1; more > 0 && rc == 0;) {
-        struct mvcc_portion *portion = NULL;
-        more = mvcc_compact_list(job, STEPS_PER_CALL, &portion, p->em);
-        if (more < 0) rc = more;
-        if (rc == 0 && portion != NULL) rc = commit_portion(p, portion);
-        mvcc_portion_free(portion);
-    }
-    if (rc == 0) {
-        while ((rc = mvcc_compact_prune(job, STEPS_PER_CALL)) > 0)
-            continue;
-    }
-    (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(job);
-    return rc;
-}
-
-/* Runs all compactions that are scheduled. A job covers only the oldest. */
-static int compact(struct replay *p)
-{
-    struct mvcc_compact *job = NULL;
-    int rc = 0;
-    do {
-        rc = mvcc_compact_begin(p->mvcc, &job);
-        if (job != NULL) rc = run_compaction(p, job);
-    } while (rc == 0 && job != NULL);
-    return rc;
-}
-
-static int commit(struct replay *p)
-{
-    struct mvcc_run *run = NULL;
-    struct backend_tx *tx = NULL;
-    int rc = mvcc_run_swap(p->mvcc, &run);
-    if (rc < 0 || run == NULL) return rc;
-    rc = p->backend.begin(p->backend.arg, &tx, p->em);
-    if (rc < 0) return rc;
-    rc = mvcc_run_write(run, &p->backend, tx, p->em);
-    if (rc < 0) {
-        p->backend.abort(tx);
-        return rc;
-    }
-    rc = p->backend.commit(tx, p->em);
-    if (rc < 0) return rc;
-    mvcc_run_retire(p->mvcc, run);
-    return p->r->compact ? compact(p) : 0;
-}
-
-/* Does raft's part of a configuration change. A change that apply has refused has node ID 0. */
-static int switch_conf(struct replay *p, const struct pb_conf_change *change)
-{
-    struct membership *members = apply_members(p->apply);
-    struct membership_change after = {.next = NULL};
-    struct raft_conf_state conf;
-    int rc = 0;
-    if (change->node_id != 0)
-        rc = membership_conf_change(members, change, RAFT_MEMBERS_MAX, &after, p->em);
-    if (rc == 0) rc = node_conf_of_members(after.next != NULL ? after.next : members, &conf);
-    membership_unref(after.next);
-    if (rc < 0) return rc;
-    const struct pb_conf_state view = wal_conf_view(&conf);
-    apply_conf_done(p->apply, &view);
-    return 0;
-}
 
 static void choose_learner_limit(struct replay *p, const struct apply_entry *e)
 {
@@ -221,37 +121,24 @@ static void choose_learner_limit(struct replay *p, const struct apply_entry *e)
         pb_conf_change_decode(e->data, &change) < 0)
         return;
     const bool accepted = p->r->has_started(p->r->arg, change.node_id);
-    apply_set_learners_max(p->apply, accepted ? RAFT_MEMBERS_MAX : LEARNERS_MAX_DEFAULT);
+    apply_set_learners_max(p->applier.apply, accepted ? RAFT_MEMBERS_MAX : LEARNERS_MAX_DEFAULT);
 }
 
 static int apply_one(struct replay *p, const struct apply_entry *e)
 {
-    struct apply_output out;
-    int rc = 0;
     if (p->kind == COPY_WITH_LOSSES && offline_wal_is_conditional(e->type, e->data)) {
         errmsg_set(p->em, "the transaction in entry %" PRIu64 " may depend on a lost row",
                    e->index);
         return E_CORRUPT;
     }
     choose_learner_limit(p, e);
-    apply_begin(p->apply, e);
-    while (rc == 0) {
-        uint32_t budget = STEPS_PER_CALL;
-        switch (apply_step(p->apply, 0, &budget, &out)) {
-        case APPLY_DONE: return mvcc_active_bytes(p->mvcc) < RUN_BYTES_MAX / 2 ? 0 : commit(p);
-        case APPLY_MORE: break;
-        case APPLY_PAUSED: rc = commit(p); break;
-        case APPLY_CONF: rc = switch_conf(p, &out.conf); break;
-        case APPLY_FATAL: errmsg_set(p->em, "%s", out.fatal); return E_CORRUPT;
-        }
-    }
-    return rc;
+    return storage_applier_step(&p->applier, e, p->em);
 }
 
 static bool is_committed(const struct replay *p, const struct apply_entry *e)
 {
     if (e->index <= p->r->commit) return true;
-    const struct membership *members = apply_members(p->apply);
+    const struct membership *members = apply_members(p->applier.apply);
     const struct member *self = membership_find(members, p->r->member_id);
     return self != NULL && !self->is_learner && membership_voter_count(members) == 1;
 }
@@ -260,42 +147,56 @@ static bool at_target(const struct replay *p)
 {
     const struct offline__replay *r = p->r;
     return (r->to_revision > 0 && mvcc_revision(p->mvcc) >= r->to_revision) ||
-           (r->to_index > 0 && apply_index(p->apply) >= r->to_index);
+           (r->to_index > 0 && apply_index(p->applier.apply) >= r->to_index);
 }
 
-static int apply_all(struct replay *p, struct offline__replayed *done)
+/* Stops early, and sets `*raised`, where a forced start has raised the revision. */
+static int apply_all(struct replay *p, struct offline__replayed *done, int64_t *raised)
 {
+    const struct offline__replay *r = p->r;
     int rc = 0;
     while (rc == 0) {
         struct apply_entry e;
         done->revision = mvcc_revision(p->mvcc);
-        done->index = apply_index(p->apply);
+        done->index = apply_index(p->applier.apply);
         if (at_target(p)) break;
-        rc = p->r->next(p->r->arg, &e, p->em);
+        const int64_t next = r->raised != NULL ? r->raised(r->arg, done->index) : 0;
+        if (next > done->revision) {
+            if (r->to_revision == 0 || r->to_revision >= next) *raised = next;
+            break;
+        }
+        rc = r->next(r->arg, &e, p->em);
         if (rc == E_NOTFOUND || (rc == 0 && !is_committed(p, &e))) return 0;
         if (rc == 0) rc = apply_one(p, &e);
     }
     return rc;
 }
 
-static int replay_file(struct replay p, const char *path, struct offline__replayed *done)
+/* Returns 1 if it has raised the revision, after which the tables must be loaded again. */
+static int replay_part(struct replay p, const char *path, struct offline__replayed *done)
 {
+    int64_t raised = 0;
     os_rwlock_init(&p.lock);
-    os_rwlock_init(&p.auth_lock);
     int rc = load_tables(&p, path);
-    if (rc == 0) rc = load_auth(&p);
     if (rc == 0) rc = load_apply(&p);
-    if (rc == 0) rc = apply_all(&p, done);
-    if (rc == 0) rc = commit(&p);
-    apply_free(p.apply);
-    auth_live_free(p.auth);
+    if (rc == 0) rc = apply_all(&p, done, &raised);
+    if (rc == 0) rc = storage_applier_commit(&p.applier, p.em);
+    if (rc == 0 && raised != 0) rc = mvcc_raise(&p.backend, raised, p.em);
+    storage_applier_close(&p.applier);
     mvcc_free(p.mvcc);
     lease_free(p.load.leases);
     storage_load_deinit(&p.load);
     storage_state_deinit(&p.state);
     backend_lmdb_close(p.lmdb);
-    os_rwlock_deinit(&p.auth_lock);
     os_rwlock_deinit(&p.lock);
+    return rc < 0 ? rc : raised != 0;
+}
+
+static int replay_file(struct replay p, const char *path, struct offline__replayed *done)
+{
+    int rc = 1;
+    while (rc > 0)
+        rc = replay_part(p, path, done);
     return rc;
 }
 

@@ -14,6 +14,9 @@ struct offline__replay {
     /* Returns whether this learner is known to have run. If not, an entry that adds it and names no
      * limit is judged by upstream's default (doc/decisions/learner-limit.md). NULL: all have. */
     bool (*has_started)(void *arg, uint64_t member_id);
+    /* Returns the last revision to which a forced start has raised the store up to the entry at
+     * `index`, or 0. The replay ends there if `to_revision` was skipped. May be NULL. */
+    int64_t (*raised)(void *arg, raft_index index);
     void *arg;
     const struct bbolt_overlay *overlay; /* rows that the copy gets before the first entry */
     size_t overlay_count;
