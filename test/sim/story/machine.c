@@ -240,15 +240,16 @@ static void force(struct machine *m, const struct node_disk_state *disk, struct 
     const struct storage storage = storage_of(m, &d);
     struct raft_entry *entries = NULL;
     struct errmsg em = {""};
-    if (node_force_new_cluster(&m->story->region.alloc, m->volume->id, disk, r, &entries, &em) <= 0)
-        return;
+    const int removed =
+        node_force_new_cluster(&m->story->region.alloc, m->volume->id, disk, r, &entries, &em);
+    if (removed <= 0) return;
     const struct membership *members = m->p->tables->state.members;
     const struct storage_identity self = {m->volume->cluster_id, m->volume->id, BYTES_EMPTY};
     if (!m->forces && storage_check_force(&storage, self, members, disk, &em) < 0) {
         exit_with(m, health_cause_text(HEALTH_FORCED_BEFORE)->code);
         return;
     }
-    if (!m->forces) story_fail(m->story, "split: a forgotten flag removes members");
+    if (!m->forces && removed > 1) story_fail(m->story, "split: a forgotten flag removes members");
     append(m->volume, entries, r->entry_count);
     m->volume->hard_state = r->hard_state;
 }

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "forced.h"
+
 enum { HEAL_US = 90 * WORLD_S, POLL_US = 250 * WORLD_MS, BYTES_MAX = 1 << 20 };
 
 struct bytes sim_peer_url(raft_id id)
@@ -192,7 +194,8 @@ void sim_run(const struct runner_seed *seed, uint64_t *counts, struct runner_out
     s->counts = counts;
     begin(s, seed);
     while ((s->world.now_us < s->plan.duration_us || lasting_is_running(s)) &&
-           run_for(s, POLL_US)) {}
+           run_for(s, POLL_US))
+        forced_poll(s);
     if (!s->world.failed) heal(s);
     world_deinit(&s->world);
     check_deinit(&s->check);
