@@ -58,7 +58,8 @@ static int check_format(const struct ctl *ctl, const struct cli_get_values *v, s
 {
     const enum cli_format format = ctl->printer.format;
     if (v->count_only && format != CLI_SIMPLE && format != CLI_FIELDS && format != CLI_JSONL)
-        return cli_fail(em, CLI_BAD_ARGS, "--count-only is only for `--write-out=fields`");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "--count-only is only for `--write-out=fields`, simple or jsonl");
     if (v->value_only && ctl->printer.format != CLI_SIMPLE)
         return cli_fail(em, CLI_BAD_ARGS, "print-value-only is only for `--write-out=simple`");
     return CLI_OK;

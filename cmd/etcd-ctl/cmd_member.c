@@ -19,8 +19,7 @@ static int ctl_member_list(void *arg, struct cli_call *call, struct errmsg *em)
     struct ctl *ctl = arg;
     const struct ctl_member_list_values *v = call->values;
     bool serializable = false;
-    /* Upstream's message quotes the flag of get, whose default this is. */
-    int status = cli_consistency(v->consistency, "l", &serializable, em);
+    int status = cli_consistency(v->consistency, &serializable, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
     if (status != CLI_OK) return status;
     const Etcdserverpb__MemberListResponse *list = ctl_members(ctl, NULL, serializable, em);

@@ -179,8 +179,7 @@ static int check_tls(const struct flags *f, struct errmsg *em)
     const char *min = cli_text(f->tls_min_version);
     const char *max = cli_text(f->tls_max_version);
     if (f->auto_tls && f->validity_years < 1)
-        return cli_fail(em, CLI_ERROR,
-                        "selfSignedCertValidity is invalid,it should be greater than 0");
+        return cli_fail(em, CLI_ERROR, "--self-signed-cert-validity must be greater than 0");
     if (check_version("tls-min-version", min, em) != CLI_OK ||
         check_version("tls-max-version", max, em) != CLI_OK)
         return CLI_ERROR;

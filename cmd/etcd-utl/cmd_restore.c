@@ -122,7 +122,8 @@ static int check_flags(const struct utl_restore_values *v, const struct cli_call
     }
     if (is_auto(v) ? utl_given(call, "mark-compacted") && !v->mark_compacted
                    : (bump > 0) != v->mark_compacted) {
-        return cli_fail(em, CLI_BAD_ARGS, "--mark-compacted required if --revision-bump > 0");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "--mark-compacted and a --bump-revision above 0 need each other");
     }
     if (bump < 0) return cli_fail(em, CLI_BAD_ARGS, "--bump-revision must not be negative");
     if (v->all != (v->output_dir.len > 0)) {

@@ -132,11 +132,11 @@ static const char TOO_MANY[] =
 
 /* --- get --------------------------------------------------------------------------------------------- */
 
-int cli_consistency(struct bytes value, const char *said, bool *serializable, struct errmsg *em)
+int cli_consistency(struct bytes value, bool *serializable, struct errmsg *em)
 {
     *serializable = bytes_eq(value, bytes_str("s"));
     if (*serializable || bytes_eq(value, bytes_str("l"))) return CLI_OK;
-    return cli_fail(em, CLI_BAD_FEATURE, "unknown consistency flag \"%s\"", said);
+    return cli_fail(em, CLI_BAD_FEATURE, "unknown consistency flag \"%s\"", cli_text(value));
 }
 
 static bool same_word(struct bytes a, const char *b)
@@ -190,11 +190,11 @@ static int get_revisions(const struct cli_get_values *v, Etcdserverpb__RangeRequ
     out->min_mod_revision = v->min_mod;
     out->max_mod_revision = v->max_mod;
     if (v->max_create > 0 && v->min_create > v->max_create) {
-        return cli_fail(em, CLI_BAD_FEATURE, "getMinCreateRev(=%lld) > getMaxCreateRev(=%lld)",
+        return cli_fail(em, CLI_BAD_FEATURE, "--min-create-rev=%lld is above --max-create-rev=%lld",
                         (long long)v->min_create, (long long)v->max_create);
     }
     if (v->max_mod > 0 && v->min_mod > v->max_mod) {
-        return cli_fail(em, CLI_BAD_FEATURE, "getMinModRev(=%lld) > getMaxModRev(=%lld)",
+        return cli_fail(em, CLI_BAD_FEATURE, "--min-mod-rev=%lld is above --max-mod-rev=%lld",
                         (long long)v->min_mod, (long long)v->max_mod);
     }
     return CLI_OK;
@@ -224,7 +224,7 @@ int cli_get_request(const struct cli_get_values *v, const struct cli_words *args
     if (v->prefix && v->from_key) return cli_fail(em, CLI_BAD_ARGS, BOTH, "prefix", "from-key");
     if (v->keys_only && v->count_only)
         return cli_fail(em, CLI_BAD_ARGS, BOTH, "keys-only", "count-only");
-    int status = cli_consistency(v->consistency, cli_text(v->consistency), &serializable, em);
+    int status = cli_consistency(v->consistency, &serializable, em);
     if (status != CLI_OK) return status;
     if (args->count > 1 && (v->prefix || v->from_key)) return cli_fail(em, CLI_BAD_ARGS, TOO_MANY);
     status = get_sort(v, out, em);

@@ -82,8 +82,8 @@ int cli_del_request(const struct cli_del_values *v, const struct cli_words *args
                     struct arena *arena, Etcdserverpb__DeleteRangeRequest *out, bool *risky,
                     struct errmsg *em);
 
-/* "l" or "s" (serializable); CLI_BAD_FEATURE otherwise, which names `said`. */
-int cli_consistency(struct bytes value, const char *said, bool *serializable, struct errmsg *em);
+/* "l" or "s" (serializable); CLI_BAD_FEATURE otherwise. */
+int cli_consistency(struct bytes value, bool *serializable, struct errmsg *em);
 
 /* The end of the range of all keys that begin with `prefix`: the next greater of its length or shorter, "\0" (no end) when
  * there is none. `prefix` is not empty. E_NOMEM. */

@@ -29,7 +29,7 @@ int auto_compact_parse(const char *mode, const char *retention, struct auto_comp
     if (number && periodic && value > 0) {
         value = value > INT64_MAX / HOUR_NS ? INT64_MAX : value * HOUR_NS;
     } else if (!number && text_parse_duration(bytes_str(retention), &value, &why) < 0) {
-        errmsg_set(em, "error parsing CompactionRetention: %s", why.text);
+        errmsg_set(em, "error parsing auto-compaction-retention: %s", why.text);
         return E_CONFIG;
     }
     if (value < 0) {

@@ -187,7 +187,7 @@ static int check_phases(const struct config *c, struct errmsg *em)
         if (state_from != CONFIG_FROM_FILE)
             return config__bad_value(CONFIG_initial_cluster_state, state_from,
                                      c->initial_cluster_state, "invalid value", em);
-        errmsg_set(em, "unexpected clusterState \"%s\"", c->initial_cluster_state);
+        errmsg_set(em, "unexpected initial-cluster-state \"%s\"", c->initial_cluster_state);
         return E_CONFIG;
     }
     if (!one_of(c->v2_deprecation, PHASES)) {

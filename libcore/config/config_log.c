@@ -162,8 +162,8 @@ static int check_rotation(const struct config *c, struct errmsg *em)
     for (size_t i = 0; i < c->log_outputs.count; i++)
         files += is_stream(c->log_outputs.items[i]) ? 0 : 1;
     if (files > 1 || (files == 0 && c->log_outputs.count == 1 && c->audit_log[0] == '\0')) {
-        errmsg_set(em, "--log-outputs requires a single file path when --log-rotate-config-json is "
-                       "defined");
+        errmsg_set(em, "--log-outputs requires a single file path when --enable-log-rotation is "
+                       "set");
         return E_CONFIG;
     }
     struct log_rotation ignored;

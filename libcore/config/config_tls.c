@@ -159,13 +159,12 @@ static int check_schemes(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
-static int check_pair(const char *cert_file, const char *key_file, struct errmsg *em)
+static int check_pair(const char *flag, const char *cert_file, const char *key_file,
+                      struct errmsg *em)
 {
     if ((cert_file[0] == '\0') == (key_file[0] == '\0')) return 0;
-    errmsg_set(em,
-               "ClientKeyFile and ClientCertFile must both be present or both absent: key: %s, "
-               "cert: %s",
-               key_file, cert_file);
+    errmsg_set(em, "--%s-cert-file and --%s-key-file must both be present or both absent", flag,
+               flag);
     return E_CONFIG;
 }
 
@@ -187,8 +186,9 @@ static int check_certificates(const struct config *c, struct errmsg *em)
         errmsg_set(em, "--self-signed-cert-validity must be at least 1 (year)");
         return E_CONFIG;
     }
-    int rc = check_pair(c->client_cert_file, c->client_key_file, em);
-    return rc < 0 ? rc : check_pair(c->peer_client_cert_file, c->peer_client_key_file, em);
+    int rc = check_pair("client", c->client_cert_file, c->client_key_file, em);
+    if (rc < 0) return rc;
+    return check_pair("peer-client", c->peer_client_cert_file, c->peer_client_key_file, em);
 }
 
 /* The flags of one side that decide who may connect. */

@@ -48,8 +48,8 @@ static int ctl_role_grant(void *arg, struct cli_call *call, struct errmsg *em)
 {
     if (call->args.count < 3) {
         return cli_fail(em, CLI_BAD_ARGS,
-                        "role grant command requires role name, permission type, and key [endkey] "
-                        "as its argument");
+                        "role grant-permission command requires role name, permission type, and "
+                        "key [endkey] as its argument");
     }
     struct auth_request q = {.method = "RoleGrantPermission",
                              .type = auth_permission_type(call->args.items[1])};

@@ -141,7 +141,7 @@ static int ctl_user_role(void *arg, struct cli_call *call, struct errmsg *em)
     if (call->args.count != 2)
         return cli_fail(em, CLI_BAD_ARGS,
                         "user %s requires user name and role name as its argument",
-                        grants ? "grant command" : "revoke-role");
+                        call->command->name);
     const struct auth_request q = {.method = grants ? "UserGrantRole" : "UserRevokeRole",
                                    .user = cli_text(call->args.items[0]),
                                    .role = cli_text(call->args.items[1])};

@@ -150,9 +150,9 @@ static void mistakes_of_get_are_found_in_order(void **state)
         {"a --sort-by=z --min-create-rev=5 --max-create-rev=4", CLI_BAD_FEATURE,
          "bad sort target z"},
         {"a --min-create-rev=5 --max-create-rev=4 --min-mod-rev=5 --max-mod-rev=4", CLI_BAD_FEATURE,
-         "getMinCreateRev(=5) > getMaxCreateRev(=4)"},
+         "--min-create-rev=5 is above --max-create-rev=4"},
         {"a --min-mod-rev=5 --max-mod-rev=4", CLI_BAD_FEATURE,
-         "getMinModRev(=5) > getMaxModRev(=4)"},
+         "--min-mod-rev=5 is above --max-mod-rev=4"},
     };
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
         struct run *r = run_new();

@@ -363,7 +363,7 @@ static void words_depend_on_where_a_value_stands(void **state)
          "unexpected error setting up listen-client-urls: URL scheme must "
          "be http, https, unix, or unixs: b"},
         {"feature-gates: Odd=true\n", "unrecognized feature gate: Odd"},
-        {"initial-cluster-state: odd\n", "unexpected clusterState \"odd\""}};
+        {"initial-cluster-state: odd\n", "unexpected initial-cluster-state \"odd\""}};
     for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
         parse_file(&o, files[i][0]);
         assert_string_equal(o.em.text, files[i][1]);
@@ -490,7 +490,7 @@ static void a_wrong_rotation_is_refused(void **state)
 {
     (void)state;
     static const char ONE_FILE[] = "--log-outputs requires a single file path when "
-                                   "--log-rotate-config-json is defined";
+                                   "--enable-log-rotation is set";
     expect_error(WORDS("--enable-log-rotation"), NO_WORDS, E_CONFIG, ONE_FILE);
     expect_error(WORDS("--enable-log-rotation", "--log-outputs=a,b"), NO_WORDS, E_CONFIG, ONE_FILE);
     const char *const rows[][2] = {

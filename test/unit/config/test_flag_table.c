@@ -214,7 +214,7 @@ static void refusals_have_upstreams_words(void **state)
         {"--auto-compaction-mode=hourly", "unknown auto-compaction-mode \"hourly\""},
         {"--auto-compaction-mode=", "undefined auto-compaction-mode"},
         {"--auto-compaction-retention=x",
-         "error parsing CompactionRetention: time: invalid duration \"x\""},
+         "error parsing auto-compaction-retention: time: invalid duration \"x\""},
         {"--tls-min-version=TLS1.1",
          "unexpected TLS version \"TLS1.1\" (must be one of: TLS1.2, TLS1.3)"},
         {"--logger=glog", "unknown logger option \"glog\""},

@@ -275,7 +275,7 @@ def wrong_flags_are_refused(folder):
     for flags, text in (
             (["--resolver-prefix=p", "--resolver-ttl=1", "--advertise-client-url="],
              'invalid advertise-client-url ""'),
-            (["--auto-tls", "--self-signed-cert-validity=0"], "selfSignedCertValidity is invalid"),
+            (["--auto-tls", "--self-signed-cert-validity=0"], "-cert-validity must be greater"),
             (["--listen-cipher-suites=ROT13"], 'unexpected TLS cipher suite "ROT13"'),
             (["--trusted-ca-file=ca.crt"], "needs both --cert-file and --key-file"),
             (["--auto-tls", "--client-crl-file=crl"], "set --trusted-ca-file"),

@@ -33,7 +33,7 @@ def bad_files_are_named(folder):
             (f"--trusted-ca-file={truncated}", f"{truncated} contains no usable PEM certificate"),
             (f"--client-crl-file={good.cert}", f"{good.cert} contains no revocation list"),
             (f"--client-crl-file={cut_crl}", f"{cut_crl}: revocation list number 2 is damaged"),
-            (f"--peer-client-cert-file={good.cert}", "must both be present or both absent")):
+            (f"--peer-client-cert-file={good.cert}", "--peer-client-key-file must both be")):
         m = TlsMember(folder, flag)
         status, log = m.fails()
         expect(status, 1, flag)
