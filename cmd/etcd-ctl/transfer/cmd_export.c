@@ -85,6 +85,8 @@ static const char *check_sync(const struct export_values *v, struct bytes prefix
         return "`--allow-empty` and `--allow-root` need `--sync`";
     if (v->follow && (v->get.revision != 0 || bytes_eq(v->get.consistency, bytes_str("s"))))
         return "`--follow` cannot be combined with `--rev` or `--consistency=s`";
+    if (v->dry_run && (v->dir.len == 0 || v->follow))
+        return "`--dry-run` needs `--dir`, and cannot be combined with `--follow`";
     return change_check_prefix(&(struct plan_rules){
         .command = PLAN_EXPORT, .prefix = prefix, .deletes = v->sync, .allow_root = v->allow_root});
 }
@@ -146,6 +148,8 @@ static const struct cli_flag ROWS[] = {
     {"consistency", CLI_STRING, 0, AT(get.consistency), "l", "linearizable (l) or serializable (s)",
      "l s"},
     {"dir", CLI_STRING, 0, AT(dir), NULL, "write each key to a file below this directory", NULL},
+    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL,
+     "with --dir: list the files that would change, and run no command", NULL},
     {"env", CLI_BOOL, 0, AT(env), NULL, "print the keys as variables, or run the command with them",
      NULL},
     {"env-format", CLI_STRING, 0, AT(env_format), "shell",
@@ -177,10 +181,12 @@ const struct cli_command ctl_export_command = {
         "of `get`.\n\n"
         "With --dir, each key becomes a file, which is named after the part of the key that "
         "follows the prefix. Files are replaced atomically, and symbolic links inside the "
-        "directory are not followed. If export creates the directory, only you can open it. --sync "
+        "directory are not followed. A .git is left alone. If export creates the directory, only "
+        "you can open it. --sync "
         "also removes the files of deleted keys, but only files "
-        "that it has recorded in .etcd-export.list. Without that list, it fails with 9 if a file "
-        "has no key; name your own files with --exclude. A command after -- runs when files have "
+        "that it has recorded in .etcd-export.list. Without that list, it lists the files that "
+        "have no key, and fails with 9; name your own files with --exclude. A command after -- "
+        "runs when files have "
         "changed. If the command fails, it runs again later, or in the next export.\n\n"
         "With --env, each key becomes a variable, which is named in the same way. A command after "
         "-- runs in place of etcd-ctl with those variables, and without etcd-ctl's credentials.\n\n"

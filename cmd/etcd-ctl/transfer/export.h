@@ -12,7 +12,7 @@ struct export_values {
     struct bytes dir, env_format;
     struct cli_words allowed, excluded;
     struct keytext_filter filter;
-    bool env, sync, follow, allow_empty, allow_root;
+    bool env, sync, follow, dry_run, allow_empty, allow_root;
 };
 
 struct export_job {

@@ -42,7 +42,7 @@ struct delivery {
     bool has_started;      /* the files have been complete once */
     int signal;            /* that ends the run; 0: none yet */
     int64_t revision;      /* of the files */
-    /* A burst: name -> struct export_change, both in `arena`. */
+    /* A burst: name -> struct keyfiles_change, both in `arena`. */
     struct map_bytes changes;
     struct arena arena;
     size_t burst_bytes;
@@ -59,12 +59,22 @@ static uint64_t after_ms(uint64_t ms)
 
 static void report(struct delivery *f)
 {
-    struct export_tree *t = &f->dir.tree;
+    struct keyfiles_tree *t = &f->dir.files.tree;
     const bool counts_changes = f->job->v->sync || f->job->v->follow;
-    const uint64_t written = counts_changes ? t->written : f->dir.key_count;
+    const uint64_t written = counts_changes ? t->written : f->dir.files.key_count;
     bulk_report(f->job->ctl, &written, f->job->v->sync ? &t->deleted : NULL, f->revision);
     (void)cli_out_flush(&f->job->ctl->out);
     t->written = t->deleted = 0;
+}
+
+static void report_dry_run(struct delivery *f)
+{
+    struct ctl *ctl = f->job->ctl;
+    const struct keyfiles_tree *t = &f->dir.files.tree;
+    if (cli_out_flush(&ctl->out) < 0) return;
+    cli_printf(&ctl->err, "%" PRIu64 " file(s) would be written", t->written);
+    if (f->job->v->sync) cli_printf(&ctl->err, " and %" PRIu64 " removed", t->deleted);
+    CLI_SAY(&ctl->err, "\n");
 }
 
 static int compare(struct delivery *f, struct errmsg *em)
@@ -78,7 +88,7 @@ static int compare(struct delivery *f, struct errmsg *em)
 
 static bool is_due(const struct delivery *f)
 {
-    return f->job->command.count > 0 && f->dir.is_whole && f->dir.list.due;
+    return f->job->command.count > 0 && f->dir.files.is_whole && f->dir.files.list.due;
 }
 
 /* Returns an exit code, which is the command's if that has failed. It stays due after a signal. */
@@ -102,8 +112,8 @@ static int run_command(struct delivery *f, struct errmsg *em)
         errmsg_prefix(em, "%s", cli_text(f->job->command.items[0]));
         return WIFSIGNALED(end) ? SIGNALS_EXIT_BASE + WTERMSIG(end) : WEXITSTATUS(end);
     }
-    int rc = export_list_set_due(&f->dir.list, false);
-    if (rc == 0) rc = export_list_commit(&f->dir.list, em);
+    int rc = keyfiles_list_set_due(&f->dir.files.list, false);
+    if (rc == 0) rc = keyfiles_list_commit(&f->dir.files.list, em);
     f->is_stale |= rc < 0;
     return rc < 0 ? CLI_ERROR : CLI_OK;
 }
@@ -143,10 +153,10 @@ static int take_event(struct delivery *f, const Mvccpb__Event *event)
     if (!key_has_prefix(kv.key, f->job->keys.prefix)) return E_PROTO;
     struct bytes name = keytext_name(f->job->keys.prefix, kv.key);
     if (keytext_excludes(&f->job->v->filter, name)) return 0;
-    struct export_change *change = arena_new(&f->arena, sizeof *change);
+    struct keyfiles_change *change = arena_new(&f->arena, sizeof *change);
     if (change == NULL) return E_NOMEM;
-    *change = (struct export_change){event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE,
-                                     arena_copy(&f->arena, kv.value)};
+    *change = (struct keyfiles_change){event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE,
+                                       arena_copy(&f->arena, kv.value)};
     name = arena_copy(&f->arena, name);
     f->burst_bytes += sizeof *change + name.len + kv.value.len;
     if (name.data == NULL || change->value.data == NULL) return E_NOMEM;
@@ -219,7 +229,7 @@ static void put_off(struct delivery *f, struct errmsg *em)
 
 static void note_success(struct delivery *f)
 {
-    const bool changed = f->dir.tree.written + f->dir.tree.deleted > 0;
+    const bool changed = f->dir.files.tree.written + f->dir.files.tree.deleted > 0;
     if (f->warned.text[0] != '\0')
         CLI_SAY(&f->job->ctl->err, "the files are up to date, at revision %" PRId64 "\n",
                 f->revision);
@@ -287,7 +297,7 @@ static int run(struct delivery *f, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = dial(f, em);
     if (status == CLI_OK && !f->job->v->follow) {
         status = compare(f, em);
-        if (status == CLI_OK) report(f);
+        if (status == CLI_OK) (f->job->v->dry_run ? report_dry_run : report)(f);
         if (!is_due(f)) return status;
     }
     if (status == CLI_OK) status = session_open(&f->session, ctl, call, em);

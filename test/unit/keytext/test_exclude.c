@@ -118,5 +118,5 @@ int main(void)
         cmocka_unit_test(the_files_of_git_are_always_excluded),
         cmocka_unit_test(an_invalid_name_is_spared_only_on_request),
     };
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests_name("keytext: exclude", tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bats
 # export --dir with --sync, --follow and a command.
-# shellcheck disable=SC2016  # quoted commands are for another shell
+# shellcheck disable=SC2016,SC2154  # quoted commands are for another shell; `run` sets stderr
 load helper
 
 # A command that appends the files, as NAME=CONTENT, to `runs` in one line.
@@ -39,10 +39,28 @@ txn() { printf '%s\n' '' "$@" '' '' | etcd-ctl txn >/dev/null; }
     for path in clone clone// via "$PWD/clone/."; do
         run -9 etcd-ctl export clone/ --dir "$path" --sync
         assert_output --regexp 'has 2 file.*"sub/deep/gone"'
+        assert_equal "${lines[*]:0:2}" "no key: sub/deep/gone no key: sub/old"
     done
     rm clone/sub/deep/gone clone/sub/old
     run -0 etcd-ctl export clone/ --dir clone --sync
     assert_output 1
+}
+
+@test "export --dry-run: lists the changes and the files without a key, and runs no command" {
+    fill dry/{changed,gone,same}=1
+    etcd-ctl export dry/ --dir out --sync
+    txn 'put dry/added 2' 'put dry/changed 2' 'del dry/gone'
+    touch out/own
+    cp -r out before
+    run -0 --separate-stderr etcd-ctl export dry/ --dir out --sync --dry-run -- touch ran
+    assert_output $'- gone\n+ added\n! changed'
+    [[ $stderr == "no key: own"*"2 file(s) would be written and 1 removed" ]]
+    [ ! -e ran ]
+    diff -r before out
+    run -0 --separate-stderr etcd-ctl export dry/ --dir out --dry-run -w jsonl
+    assert_line '{"op":"+","file":"added"}'
+    run -128 etcd-ctl export dry/ --dir out --dry-run --follow
+    run -128 etcd-ctl export dry/ --dry-run
 }
 
 @test "export --sync: a wrong or empty prefix deletes nothing" {

@@ -1,17 +1,18 @@
-/* Finding, writing and removing the files of an export; see export_tree.h. */
-#include "export_tree.h"
+/* Finding, writing and removing the files of an export; see tree.h. */
+#include "keyfiles/tree.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/err.h"
+#include "base/assert.h"
+#include "keyfiles/keyfiles_int.h"
 #include "os/disk.h"
 #include "os/file_util.h"
-#include "os/heap.h"
 #include "os/seed.h"
 #include "os/signal.h"
 
@@ -35,26 +36,26 @@ static int result_of(int returned)
     return returned < 0 ? err_from_errno(errno) : 0;
 }
 
-static int blame(const struct export_tree *t, int rc, const char *action, struct bytes name,
+static int blame(const struct keyfiles_tree *t, int rc, const char *action, struct bytes name,
                  struct errmsg *em)
 {
     if (rc == 0) return 0;
-    if (em->text[0] == '\0') errmsg_set(em, "%s", err_text(rc));
+    (void)keyfiles__explain(rc, em);
     errmsg_prefix(em, "cannot %s %s/%.*s", action, t->path, (int)name.len, (const char *)name.data);
     return rc;
 }
 
-static int sync_changes(struct export_tree *t, struct errmsg *em)
+static int sync_changes(struct keyfiles_tree *t, struct errmsg *em)
 {
-    return blame(t, export_sync_run(&t->unsynced), "sync", bytes_str(""), em);
+    return blame(t, keyfiles_sync_run(&t->unsynced), "sync", bytes_str(""), em);
 }
 
 /* The list forgets a file only once its removal is durable. */
-static int commit(struct export_tree *t, struct errmsg *em)
+static int commit(struct keyfiles_tree *t, struct errmsg *em)
 {
     int rc = sync_changes(t, em);
     if (rc < 0 || t->list == NULL) return rc;
-    rc = export_list_commit(t->list, em);
+    rc = keyfiles_list_commit(t->list, em);
     if (rc < 0) errmsg_prefix(em, "%s", t->path);
     return rc;
 }
@@ -67,19 +68,19 @@ static int inspect(struct place *p, mode_t type, struct errmsg *em)
     p->exists = fstatat(p->dir, p->name, &p->st, AT_SYMLINK_NOFOLLOW) == 0;
     if (!p->exists) return errno == ENOENT ? 0 : err_from_errno(errno);
     if ((p->st.st_mode & S_IFMT) == type) return 0;
-    return CLI_INVALID(em, "\"%s\" exists, and is %s; remove it first", p->name,
-                       S_ISLNK(p->st.st_mode) ? "a symbolic link"
-                       : type == S_IFDIR      ? "not a directory"
-                                              : "not a regular file");
+    return KEYFILES__INVALID(em, "\"%s\" exists, and is %s; remove it first", p->name,
+                             S_ISLNK(p->st.st_mode) ? "a symbolic link"
+                             : type == S_IFDIR      ? "not a directory"
+                                                    : "not a regular file");
 }
 
-static int make_directory(struct export_tree *t, struct bytes name, struct place *p)
+static int make_directory(struct keyfiles_tree *t, struct bytes name, struct place *p)
 {
     if (mkdirat(p->dir, p->name, ACCESSPERMS) < 0 && errno != EEXIST) return err_from_errno(errno);
     p->exists = true;
-    int rc = export_sync_add(&t->unsynced, p->dir);
+    int rc = keyfiles_sync_add(&t->unsynced, p->dir);
     if (rc < 0 || t->list == NULL) return rc;
-    return export_list_add(t->list, bytes_of(name.data, p->path_len + 1));
+    return keyfiles_list_add(t->list, bytes_of(name.data, p->path_len + 1));
 }
 
 static int enter(struct place *p)
@@ -92,7 +93,7 @@ static int enter(struct place *p)
 }
 
 /* Finds the place of a file, or with a final slash that of a directory. Always call leave(). */
-static int locate(struct export_tree *t, struct bytes name, bool creates, struct place *p,
+static int locate(struct keyfiles_tree *t, struct bytes name, bool creates, struct place *p,
                   struct errmsg *em)
 {
     *p = (struct place){.dir = -1};
@@ -118,7 +119,7 @@ static void leave(const struct place *p)
 }
 
 /* Returns whether what locate() has found in the way of `name` is in the list. */
-static bool is_listed(const struct export_tree *t, struct bytes name, const struct place *p)
+static bool is_listed(const struct keyfiles_tree *t, struct bytes name, const struct place *p)
 {
     char path[PATH_MAX + 1];
     const bool is_directory = S_ISDIR(p->st.st_mode);
@@ -128,8 +129,8 @@ static bool is_listed(const struct export_tree *t, struct bytes name, const stru
            map_bytes_get(&t->list->entries, bytes_of(path, p->path_len + is_directory)) != NULL;
 }
 
-int export_tree_check(struct export_tree *t, struct bytes name, bool spares_listed,
-                      struct errmsg *em)
+int keyfiles_tree_check(struct keyfiles_tree *t, struct bytes name, bool spares_listed,
+                        struct errmsg *em)
 {
     struct place p;
     int rc = locate(t, name, false, &p, em);
@@ -141,27 +142,24 @@ int export_tree_check(struct export_tree *t, struct bytes name, bool spares_list
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-static void name_temp(const struct export_tree *t, struct bytes name, char out[TEMP_NAME_BYTES])
+static void name_temp(const struct keyfiles_tree *t, struct bytes name, char out[TEMP_NAME_BYTES])
 {
     (void)snprintf(out, TEMP_NAME_BYTES, KEYTEXT_RESERVED "%016" PRIx64,
                    map_hash_bytes(t->seed, name));
 }
 
-static int inherit(struct export_tree *t, struct bytes name, int fd, const struct place *p)
+static int inherit(struct keyfiles_tree *t, struct bytes name, int fd, const struct place *p)
 {
     const char *lost = NULL;
-    int rc = export_inherit(fd, p->dir, p->name, &p->st, &lost);
-    if (rc < 0 || lost == NULL || t->warned) return rc;
-    t->warned = true;
-    cli_warn(t->warnings,
-             "cannot keep the %s of %s/%.*s; run export as root or as the "
-             "file's owner",
-             lost, t->path, (int)name.len, (const char *)name.data);
+    int rc = keyfiles__inherit(fd, p->dir, p->name, &p->st, &lost);
+    if (rc < 0 || lost == NULL || t->loss.text[0] != '\0') return rc;
+    errmsg_set(&t->loss, "cannot keep the %s of %s/%.*s", lost, t->path, (int)name.len,
+               (const char *)name.data);
     return 0;
 }
 
 /* Writes a staged file under its temporary name. An error leaves no such file. */
-static int write_draft(struct export_tree *t, const struct export_staged *s, struct errmsg *em)
+static int write_draft(struct keyfiles_tree *t, const struct keyfiles_staged *s, struct errmsg *em)
 {
     char temp_name[TEMP_NAME_BYTES];
     struct place p;
@@ -172,27 +170,27 @@ static int write_draft(struct export_tree *t, const struct export_staged *s, str
                                    p.exists ? S_IRUSR | S_IWUSR : DEFFILEMODE);
     if (rc == 0) rc = fd < 0 ? err_from_errno(errno) : file_write_fd(fd, s->value);
     if (rc == 0 && p.exists) rc = inherit(t, s->name, fd, &p);
-    if (rc == 0) rc = export_sync_add(&t->unsynced, fd);
+    if (rc == 0) rc = keyfiles_sync_add(&t->unsynced, fd);
     if (fd >= 0 && close(fd) < 0 && rc == 0) rc = err_from_errno(errno);
     if (fd >= 0 && rc < 0) (void)unlinkat(p.dir, temp_name, 0);
     leave(&p);
     return blame(t, rc, "write", s->name, em);
 }
 
-static int rename_draft(struct export_tree *t, struct bytes name, struct errmsg *em)
+static int rename_draft(struct keyfiles_tree *t, struct bytes name, struct errmsg *em)
 {
     char temp_name[TEMP_NAME_BYTES];
     struct place p;
     name_temp(t, name, temp_name);
     int rc = locate(t, name, false, &p, em);
     if (rc == 0) rc = p.dir < 0 ? E_NOTFOUND : result_of(renameat(p.dir, temp_name, p.dir, p.name));
-    if (rc == 0) rc = export_sync_add(&t->unsynced, p.dir);
+    if (rc == 0) rc = keyfiles_sync_add(&t->unsynced, p.dir);
     t->written += rc == 0;
     leave(&p);
     return blame(t, rc, "write", name, em);
 }
 
-static void remove_draft(struct export_tree *t, struct bytes name)
+static void remove_draft(struct keyfiles_tree *t, struct bytes name)
 {
     char temp_name[TEMP_NAME_BYTES];
     struct place p;
@@ -203,7 +201,7 @@ static void remove_draft(struct export_tree *t, struct bytes name)
 }
 
 /* Writes as many of the staged files from `*next` on as there is room for, and advances it. */
-static int write_drafts(struct export_tree *t, size_t *next, struct errmsg *em)
+static int write_drafts(struct keyfiles_tree *t, size_t *next, struct errmsg *em)
 {
     const size_t first = *next;
     int rc = 0;
@@ -222,13 +220,13 @@ static int write_drafts(struct export_tree *t, size_t *next, struct errmsg *em)
 }
 
 /* Records that the files are about to change. */
-static int announce(struct export_tree *t, struct errmsg *em)
+static int announce(struct keyfiles_tree *t, struct errmsg *em)
 {
-    int rc = t->list != NULL ? export_list_set_due(t->list, true) : 0;
+    int rc = t->list != NULL ? keyfiles_list_set_due(t->list, true) : 0;
     return rc < 0 || t->list == NULL ? rc : commit(t, em);
 }
 
-static int write_staged(struct export_tree *t, struct errmsg *em)
+static int write_staged(struct keyfiles_tree *t, struct errmsg *em)
 {
     sigset_t all;
     if (t->staged_count == 0) return 0;
@@ -244,61 +242,80 @@ static int write_staged(struct export_tree *t, struct errmsg *em)
     return rc;
 }
 
-static bool has_content(const struct place *p, struct bytes value)
+static bool has_content(const struct keyfiles_tree *t, const struct place *p, struct bytes value)
 {
     struct buf old;
     if (!p->exists || (uint64_t)p->st.st_size != value.len) return false;
     int fd = openat(p->dir, p->name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) return false;
-    buf_init(&old, &os_heap, value.len + 1);
+    buf_init(&old, t->alloc, value.len + 1);
     const bool same = file_read_fd(fd, &old, NULL) == 0 && bytes_eq(buf_bytes(&old), value);
     buf_deinit(&old);
     (void)close(fd);
     return same;
 }
 
-static int stage(struct export_tree *t, struct bytes name, struct bytes value, struct errmsg *em)
+static int stage(struct keyfiles_tree *t, struct bytes name, struct bytes value, struct errmsg *em)
 {
-    const struct export_staged s = {arena_copy(&t->arena, name), arena_copy(&t->arena, value)};
+    const struct keyfiles_staged s = {arena_copy(&t->arena, name), arena_copy(&t->arena, value)};
     if (s.name.data == NULL || s.value.data == NULL) return E_NOMEM;
     t->staged[t->staged_count++] = s;
     t->staged_bytes += value.len;
-    const bool full = t->staged_count == EXPORT_STAGED_MAX || t->staged_bytes >= STAGED_BYTES;
+    const bool full = t->staged_count == KEYFILES_STAGED_MAX || t->staged_bytes >= STAGED_BYTES;
     return full ? write_staged(t, em) : 0;
 }
 
 /* Lists a file, and the directories that are missing from `at` on, before any of them is made. */
-static int list_path(struct export_list *list, struct bytes name, size_t at)
+static int list_path(struct keyfiles_list *list, struct bytes name, size_t at)
 {
     int rc = 0;
     for (; at < name.len && rc == 0; at++) {
-        if (name.data[at] == '/') rc = export_list_add(list, bytes_of(name.data, at + 1));
+        if (name.data[at] == '/') rc = keyfiles_list_add(list, bytes_of(name.data, at + 1));
     }
-    return rc < 0 ? rc : export_list_add(list, name);
+    return rc < 0 ? rc : keyfiles_list_add(list, name);
 }
 
-int export_tree_put(struct export_tree *t, struct bytes name, struct bytes value, struct errmsg *em)
+/* What is still in the way of a checked name would have been removed by now. */
+static int rehearse_put(struct keyfiles_tree *t, struct bytes name, struct bytes value,
+                        struct errmsg *em)
 {
     struct place p;
+    const int rc = locate(t, name, false, &p, NULL);
+    const bool exists = rc == 0 && p.exists;
+    const bool same = exists && has_content(t, &p, value);
+    leave(&p);
+    if (rc < 0 && rc != E_INVAL) return blame(t, rc, "write", name, em);
+    if (!same) t->dry_run(t->arg, exists ? '!' : '+', name);
+    t->written += !same;
+    return 0;
+}
+
+int keyfiles_tree_put(struct keyfiles_tree *t, struct bytes name, struct bytes value,
+                      struct errmsg *em)
+{
+    struct place p;
+    ASSERT(!keytext_is_of_git(name));
+    if (t->dry_run != NULL) return rehearse_put(t, name, value, em);
     int rc = locate(t, name, false, &p, em);
-    const bool same = rc == 0 && has_content(&p, value);
+    const bool same = rc == 0 && has_content(t, &p, value);
     /* A run that was killed may have renamed the file without syncing that. */
-    if (same) rc = export_sync_add(&t->unsynced, p.dir);
+    if (same) rc = keyfiles_sync_add(&t->unsynced, p.dir);
     leave(&p);
     if (rc == 0 && t->list != NULL) rc = list_path(t->list, name, p.path_len);
     if (rc < 0 || same) return blame(t, rc, "write", name, em);
     return stage(t, name, value, em);
 }
 
-int export_tree_flush(struct export_tree *t, struct errmsg *em)
+int keyfiles_tree_flush(struct keyfiles_tree *t, struct errmsg *em)
 {
+    if (t->dry_run != NULL) return 0;
     int rc = write_staged(t, em);
     return rc < 0 ? rc : commit(t, em);
 }
 
 /* --- removing --------------------------------------------------------------------------------- */
 
-static int unlink_place(struct export_tree *t, const struct place *p, struct errmsg *em)
+static int unlink_place(struct keyfiles_tree *t, const struct place *p, struct errmsg *em)
 {
     const bool is_directory = S_ISDIR(p->st.st_mode);
     int rc = t->list->due ? 0 : announce(t, em);
@@ -306,22 +323,35 @@ static int unlink_place(struct export_tree *t, const struct place *p, struct err
     if (unlinkat(p->dir, p->name, is_directory ? AT_REMOVEDIR : 0) < 0)
         return is_directory ? E_EXIST : err_from_errno(errno);
     t->deleted += !is_directory;
-    return export_sync_add(&t->unsynced, p->dir);
+    return keyfiles_sync_add(&t->unsynced, p->dir);
 }
 
 /* What has been replaced by something of another type is no longer ours, and is only forgotten.
  * Errors: E_EXIST a directory stays. */
-static int remove_entry(struct export_tree *t, struct bytes name, struct errmsg *em)
+static int remove_entry(struct keyfiles_tree *t, struct bytes name, struct errmsg *em)
 {
     struct place p;
     int rc = locate(t, name, false, &p, NULL);
     if (rc == 0 && p.exists) rc = unlink_place(t, &p, em);
     leave(&p);
-    return rc == 0 || rc == E_INVAL ? export_list_remove(t->list, name) : rc;
+    return rc == 0 || rc == E_INVAL ? keyfiles_list_remove(t->list, name) : rc;
 }
 
-int export_tree_remove(struct export_tree *t, struct bytes name, struct errmsg *em)
+static int rehearse_removal(struct keyfiles_tree *t, struct bytes name, struct errmsg *em)
 {
+    struct place p;
+    const int rc = locate(t, name, false, &p, NULL);
+    leave(&p);
+    if (rc < 0 || !p.exists) return rc == E_INVAL ? 0 : blame(t, rc, "remove", name, em);
+    t->dry_run(t->arg, '-', name);
+    t->deleted++;
+    return 0;
+}
+
+int keyfiles_tree_remove(struct keyfiles_tree *t, struct bytes name, struct errmsg *em)
+{
+    ASSERT(!keytext_is_of_git(name));
+    if (t->dry_run != NULL) return rehearse_removal(t, name, em);
     int rc = remove_entry(t, name, em);
     for (size_t len = name.len; rc == 0 && len > 0; len--) {
         const struct bytes parent = bytes_of(name.data, len);
@@ -333,7 +363,7 @@ int export_tree_remove(struct export_tree *t, struct bytes name, struct errmsg *
 }
 
 /* Removes the temporary files that a crash may have left. */
-static void sweep(struct export_tree *t)
+static void sweep(struct keyfiles_tree *t)
 {
     struct bytes name;
     void *entry = NULL;
@@ -345,7 +375,7 @@ static void sweep(struct export_tree *t)
 
 /* Makes the missing directories of the path, and syncs the one above each. They are private, since
  * values may be secrets. What is below follows the umask, so that one chmod can share it. */
-static int make_root(struct export_tree *t, struct errmsg *em)
+static int make_root(struct keyfiles_tree *t, struct errmsg *em)
 {
     const char *path = t->path;
     char above[PATH_MAX];
@@ -362,40 +392,41 @@ static int make_root(struct export_tree *t, struct errmsg *em)
         if (len > 0 && path[len - 1] != '/') continue;
         (void)snprintf(above, sizeof above, "%.*s.", (int)len, path);
         const int dir = open(above, DIRECTORY_FLAGS);
-        rc = dir < 0 ? err_from_errno(errno) : export_sync_add(&t->unsynced, dir);
-        if (rc == 0) rc = export_sync_run(&t->unsynced);
+        rc = dir < 0 ? err_from_errno(errno) : keyfiles_sync_add(&t->unsynced, dir);
+        if (rc == 0) rc = keyfiles_sync_run(&t->unsynced);
         if (dir >= 0) (void)close(dir);
     }
     return rc;
 }
 
-static int load_list(struct export_tree *t, struct errmsg *em)
+static int load_list(struct keyfiles_tree *t, struct errmsg *em)
 {
     /* Under the list's lock, fixed names let the next run find what a crash has left. */
     t->seed = 0;
-    int rc = export_list_load(t->list, t->root, em);
-    if (rc == 0 && t->list->due) sweep(t);
+    int rc = keyfiles_list_load(t->list, t->root, t->dry_run != NULL, em);
+    if (rc == 0 && t->list->due && t->dry_run == NULL) sweep(t);
     return rc;
 }
 
-int export_tree_open(struct export_tree *t, bool creates, struct errmsg *em)
+int keyfiles_tree_open(struct keyfiles_tree *t, bool creates, struct errmsg *em)
 {
     if (t->is_open) return 0;
-    export_sync_init(&t->unsynced);
+    creates &= t->dry_run == NULL;
+    keyfiles_sync_init(&t->unsynced);
     int rc = creates ? make_root(t, em) : 0;
     if (rc == 0) t->root = open(t->path, DIRECTORY_FLAGS);
     if (rc == 0 && t->root < 0 && errno == ENOENT && !creates) return 0;
     if (rc == 0) rc = result_of(t->root);
     t->is_open = rc == 0;
     t->seed = os_seed();
-    arena_init(&t->arena, &os_heap, (size_t)STAGED_BYTES + INT32_MAX);
+    arena_init(&t->arena, t->alloc, (size_t)STAGED_BYTES + INT32_MAX);
     if (rc == 0 && t->list != NULL) rc = load_list(t, em);
-    (void)cli_explain(rc, em);
+    (void)keyfiles__explain(rc, em);
     if (rc < 0) errmsg_prefix(em, "%s", t->path);
     return rc;
 }
 
-bool export_tree_in_place(const struct export_tree *t)
+bool keyfiles_tree_in_place(const struct keyfiles_tree *t)
 {
     struct stat opened;
     struct stat now;
@@ -403,11 +434,11 @@ bool export_tree_in_place(const struct export_tree *t)
            opened.st_ino == now.st_ino && opened.st_dev == now.st_dev;
 }
 
-void export_tree_close(struct export_tree *t)
+void keyfiles_tree_close(struct keyfiles_tree *t)
 {
     if (!t->is_open) return;
-    export_sync_reset(&t->unsynced);
-    if (t->list != NULL) export_list_deinit(t->list);
+    keyfiles_sync_reset(&t->unsynced);
+    if (t->list != NULL) keyfiles_list_deinit(t->list);
     arena_deinit(&t->arena);
     (void)close(t->root);
     t->staged_count = t->staged_bytes = 0;

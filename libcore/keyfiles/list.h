@@ -11,31 +11,30 @@
  *   .          the command has succeeded
  *
  * One thread at a time. */
-#ifndef ETCD_CTL_EXPORT_LIST_H
-#define ETCD_CTL_EXPORT_LIST_H
+#ifndef KEYFILES_LIST_H
+#define KEYFILES_LIST_H
 
 #include "base/buf.h"
 #include "base/errmsg.h"
 #include "base/map.h"
-#include "cli/cli.h"
-#include "cli/out.h"
 #include "keytext/name.h"
 
-#define EXPORT_LIST_NAME KEYTEXT_RESERVED "list"
+#define KEYFILES_LIST_NAME KEYTEXT_RESERVED "list"
 
-enum { EXPORT_LIST_BYTES_MAX = INT32_MAX };
+enum { KEYFILES_LIST_BYTES_MAX = INT32_MAX };
 
-struct export_entry {
+struct keyfiles_entry {
     bool seen; /* the caller's; false in a new entry */
     char name[];
 };
 
-struct export_list {
-    struct map_bytes entries; /* name -> struct export_entry */
+struct keyfiles_list {
+    struct map_bytes entries; /* name -> struct keyfiles_entry */
     size_t file_count;        /* entries that are not directories */
     bool due;
-    bool was_found; /* export_list_load() has read a file */
+    bool was_found; /* keyfiles_list_load() has read a file */
     /* private */
+    const struct alloc *alloc;
     struct bytes prefix;
     int dir;
     int fd; /* for appending; -1: the next commit writes a new file */
@@ -43,22 +42,23 @@ struct export_list {
     struct buf tail; /* records that are not committed */
 };
 
-/* Makes an empty list. Borrows `prefix` until export_list_deinit(), which drops what is not
+/* Makes an empty list. Borrows `alloc` and `prefix` until keyfiles_list_deinit(), which drops what is not
  * committed and leaves an empty list. */
-void export_list_init(struct export_list *l, struct bytes prefix);
-void export_list_deinit(struct export_list *l);
+void keyfiles_list_init(struct keyfiles_list *l, const struct alloc *alloc, struct bytes prefix);
+void keyfiles_list_deinit(struct keyfiles_list *l);
 
-/* Locks the directory `root` until export_list_deinit(), and reads its list if there is one.
+/* Locks the directory `root` until keyfiles_list_deinit(), and reads its list if there is one.
+ * With `only_reads`, it takes no lock, and no commit may follow.
  * Errors, with the cause in `em`: E_INVAL another export has the lock, or the list is damaged or
  * has the files of another prefix; those of the file system. */
-int export_list_load(struct export_list *l, int root, struct errmsg *em);
+int keyfiles_list_load(struct keyfiles_list *l, int root, bool only_reads, struct errmsg *em);
 
 /* These change the list in memory, unless it is so already. Errors: E_NOMEM, E_TOOBIG. */
-int export_list_add(struct export_list *l, struct bytes name);
-int export_list_remove(struct export_list *l, struct bytes name);
-int export_list_set_due(struct export_list *l, bool due);
+int keyfiles_list_add(struct keyfiles_list *l, struct bytes name);
+int keyfiles_list_remove(struct keyfiles_list *l, struct bytes name);
+int keyfiles_list_set_due(struct keyfiles_list *l, bool due);
 
 /* Makes the changes durable. After an error, which is described in `em`, load the list again. */
-int export_list_commit(struct export_list *l, struct errmsg *em);
+int keyfiles_list_commit(struct keyfiles_list *l, struct errmsg *em);
 
 #endif

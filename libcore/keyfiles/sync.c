@@ -1,5 +1,5 @@
-/* Syncing the changes of an export; see export_sync.h. */
-#include "export_sync.h"
+/* Syncing the changes of an export; see sync.h. */
+#include "keyfiles/sync.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -9,36 +9,36 @@
 #include "base/err.h"
 #include "os/optional.h"
 
-void export_sync_init(struct export_sync *s)
+void keyfiles_sync_init(struct keyfiles_sync *s)
 {
     const size_t share = (size_t)sysconf(_SC_OPEN_MAX) / 4;
-    *s = (struct export_sync){.count_max = EXPORT_SYNC_HELD_MAX};
+    *s = (struct keyfiles_sync){.count_max = KEYFILES_SYNC_HELD_MAX};
     if (share < s->count_max) s->count_max = share;
 }
 
-void export_sync_reset(struct export_sync *s)
+void keyfiles_sync_reset(struct keyfiles_sync *s)
 {
     while (s->count > 0)
         (void)close(s->held[--s->count].fd);
     s->by_device = s->has_unreadable = false;
 }
 
-static bool covers(const struct export_sync *s, dev_t device, ino_t inode)
+static bool covers(const struct keyfiles_sync *s, dev_t device, ino_t inode)
 {
-    for (const struct export_held *h = s->held; h < s->held + s->count; h++) {
+    for (const struct keyfiles_held *h = s->held; h < s->held + s->count; h++) {
         if (h->device == device && (s->by_device || h->inode == inode)) return true;
     }
     return false;
 }
 
 /* Keeps the oldest descriptor of each, since syncfs() reports the errors since that was opened. */
-static void reduce_to_devices(struct export_sync *s)
+static void reduce_to_devices(struct keyfiles_sync *s)
 {
     const size_t count = s->count;
     s->by_device = true;
     s->count = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct export_held h = s->held[i];
+        const struct keyfiles_held h = s->held[i];
         if (covers(s, h.device, h.inode)) {
             (void)close(h.fd);
         } else {
@@ -47,7 +47,7 @@ static void reduce_to_devices(struct export_sync *s)
     }
 }
 
-int export_sync_add(struct export_sync *s, int fd)
+int keyfiles_sync_add(struct keyfiles_sync *s, int fd)
 {
     struct stat st;
     if (fstat(fd, &st) < 0) return err_from_errno(errno);
@@ -56,12 +56,12 @@ int export_sync_add(struct export_sync *s, int fd)
                                         : fcntl(fd, F_DUPFD_CLOEXEC, 0);
     s->has_unreadable |= own < 0 && errno == EACCES;
     if (own < 0) return errno == EACCES || errno == ENOENT ? 0 : err_from_errno(errno);
-    s->held[s->count++] = (struct export_held){own, st.st_dev, st.st_ino};
+    s->held[s->count++] = (struct keyfiles_held){own, st.st_dev, st.st_ino};
     if (s->count >= s->count_max) reduce_to_devices(s);
-    return s->count >= s->count_max ? export_sync_run(s) : 0;
+    return s->count >= s->count_max ? keyfiles_sync_run(s) : 0;
 }
 
-int export_sync_run(struct export_sync *s)
+int keyfiles_sync_run(struct keyfiles_sync *s)
 {
     int rc = 0;
     if (s->has_unreadable) sync();
@@ -73,6 +73,6 @@ int export_sync_run(struct export_sync *s)
         if ((s->by_device ? syncfs(fd) : fsync(fd)) < 0 && errno != EINVAL)
             rc = err_from_errno(errno);
     }
-    export_sync_reset(s);
+    keyfiles_sync_reset(s);
     return rc;
 }

@@ -1,25 +1,10 @@
-/* Finding the files that export knows nothing of; see export_strays.h. */
-#include "export_strays.h"
+/* Finding the files that export knows nothing of; see strays.h. */
+#include "keyfiles/strays.h"
 
 #include <errno.h>
 #include <fts.h>
 
-#include "base/assert.h"
 #include "base/err.h"
-#include "os/heap.h"
-#include "os/seed.h"
-
-void export_strays_init(struct export_strays *s)
-{
-    map_bytes_init(&s->names, &os_heap, os_seed());
-    arena_init(&s->arena, &os_heap, EXPORT_LIST_BYTES_MAX);
-}
-
-void export_strays_deinit(struct export_strays *s)
-{
-    map_bytes_deinit(&s->names);
-    arena_deinit(&s->arena);
-}
 
 /* Returns the path of an entry below the top of its walk. */
 static struct bytes name_of(const FTSENT *e)
@@ -35,18 +20,20 @@ static bool is_skipped(const FTSENT *e, const struct keytext_filter *filter)
     return keytext_is_reserved(bytes_str(e->fts_name)) || keytext_excludes(filter, name_of(e));
 }
 
-static int take_entry(struct export_strays *s, const FTSENT *e, const struct export_list *list)
+static int take_entry(const FTSENT *e, const struct keyfiles_list *list, struct arena *arena,
+                      struct map_bytes *names)
 {
     if (e->fts_info == FTS_DNR || e->fts_info == FTS_NS || e->fts_info == FTS_ERR)
         return e->fts_errno == ENOENT || e->fts_errno == EACCES ? 0 : err_from_errno(e->fts_errno);
     if (e->fts_info != FTS_F || e->fts_level == FTS_ROOTLEVEL) return 0;
     if (map_bytes_get(&list->entries, name_of(e)) != NULL) return 0;
-    const struct bytes name = arena_copy(&s->arena, name_of(e));
-    return name.data == NULL ? E_NOMEM : map_bytes_put(&s->names, name, s);
+    const struct bytes name = arena_copy(arena, name_of(e));
+    return name.data == NULL ? E_NOMEM : map_bytes_put(names, name, names);
 }
 
-int export_strays_find(struct export_strays *s, const char *path, const struct export_list *list,
-                       const struct keytext_filter *filter, struct errmsg *em)
+int keyfiles_find_strays(const char *path, const struct keyfiles_list *list,
+                         const struct keytext_filter *filter, struct arena *arena,
+                         struct map_bytes *names, struct errmsg *em)
 {
     char *const roots[] = {(char *)(uintptr_t)path, NULL};
     FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);
@@ -59,26 +46,11 @@ int export_strays_find(struct export_strays *s, const char *path, const struct e
         } else if (e->fts_level > FTS_ROOTLEVEL && is_skipped(e, filter)) {
             (void)fts_set(walk, e, FTS_SKIP);
         } else {
-            rc = take_entry(s, e, list);
+            rc = take_entry(e, list, arena, names);
         }
         ended = e == NULL || rc < 0;
     }
     if (walk != NULL) (void)fts_close(walk);
     if (rc < 0) errmsg_set(em, "cannot list the files of %s: %s", path, err_text(rc));
     return rc;
-}
-
-void export_strays_describe(const struct export_strays *s, const char *path, struct errmsg *em)
-{
-    struct bytes first = BYTES_EMPTY;
-    struct bytes name;
-    void *item = NULL;
-    ASSERT(s->names.count > 0);
-    for (size_t at = 0; map_bytes_next(&s->names, &at, &name, &item);) {
-        if (first.len == 0 || bytes_cmp(name, first) < 0) first = name;
-    }
-    errmsg_set(em,
-               "%s has %zu file(s) without a key that export has not written there, such as "
-               "\"%.*s\"; remove those of deleted keys, and name your own with --exclude",
-               path, s->names.count, (int)first.len, (const char *)first.data);
 }

@@ -2,11 +2,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/limits.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <string.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "base/err.h"
-#include "export_tree.h"
+#include "keyfiles/keyfiles_int.h"
 #include "os/optional.h"
 
 static const char ACL[] = "system.posix_acl_access";
@@ -50,7 +52,7 @@ static bool give_to(int fd, uid_t owner, gid_t group)
     return optional_is_safe(OPTIONAL_CHOWN) && fchown(fd, owner, group) == 0;
 }
 
-int export_inherit(int fd, int dir, const char *name, const struct stat *old, const char **lost)
+int keyfiles__inherit(int fd, int dir, const char *name, const struct stat *old, const char **lost)
 {
     const int from = openat(dir, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     const bool has_owner = give_to(fd, old->st_uid, old->st_gid);
