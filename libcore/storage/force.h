@@ -4,7 +4,8 @@
  * Two or more other voters can commit writes without this member, while a single one cannot. Only
  * then can the flag split the cluster, or go back in its history. So only then is it checked, and
  * is the revision raised (storage/raise.h). A voter counts once the WAL has its addition, committed
- * or not, and until its removal is known to be committed.
+ * or not, and until its removal is known to be committed. The revision is also raised if the start
+ * drops writes, which it does after a change of members that is not known to be committed.
  *
  * member/last-start is empty if the member's last start lacked the flag, and has the word "forced"
  * if that start had the flag. Upstream, releases up to 0.7.0 and restores leave no such file.

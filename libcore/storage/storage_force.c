@@ -172,6 +172,16 @@ struct forcing {
     size_t removed;
 };
 
+/* The writes after a change of members that is not known to be committed may have been. */
+static bool drops_writes(const struct forcing *f)
+{
+    for (size_t i = f->restored.entry_count - f->removed; i < f->disk.entry_count; i++) {
+        const struct raft_entry *e = &f->disk.entries[i];
+        if (e->type == RAFT_ENTRY_NORMAL && rcbuf_bytes(e->data).len > 0) return true;
+    }
+    return false;
+}
+
 /* Each entry that the store lacks makes one revision at most. */
 static int plan(const struct forcing *f, const struct storage_force_opts *o, struct errmsg *em)
 {
@@ -182,7 +192,9 @@ static int plan(const struct forcing *f, const struct storage_force_opts *o, str
     const int64_t highest = o->revision > INT64_MAX - lacking ? INT64_MAX : o->revision + lacking;
     const int rc = o->checks ? storage_check_force(&st->storage, self, f->members, &f->disk, em)
                              : 0;
-    if (rc < 0 || !has_several_other_voters(st->member_id, f->members, &f->disk)) return rc;
+    if (rc < 0) return rc;
+    if (!has_several_other_voters(st->member_id, f->members, &f->disk) && !drops_writes(f))
+        return 0;
     return storage_raise_plan(&st->storage,
                               (struct storage_raise){last, o->choose(o->arg, highest)}, em);
 }
