@@ -4,8 +4,9 @@
  * It is also written before the first copy. A restart then finishes the copy at the same revision,
  * and so sees the deletions that came after it.
  *
- * FILE.lineage has the lineages of the source and the destination, in hexadecimal. It is a file of
- * its own because 0.7.0 rejects a checkpoint with an unknown member. */
+ * FILE.lineage has the lineages of the source and the destination, in hexadecimal, and in a second
+ * line the last event (follow/mark.h). It is a file of its own because earlier releases reject a
+ * checkpoint with an unknown member. */
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
@@ -46,16 +47,27 @@ static struct lineage_path lineage_path(const struct mirror *m)
     return path;
 }
 
+static int write_lineages(struct mirror *m)
+{
+    const struct mirror_lineages *l = &m->lineages;
+    struct buf text;
+    buf_init(&text, &os_heap, FILE_BYTES_MAX);
+    int rc = buf_printf(&text, "%016" PRIx64 " %016" PRIx64 "\n", l->source, l->dest);
+    if (rc == 0) rc = follow_mark_put(&text, &m->mark);
+    if (rc == 0)
+        rc = file_write_atomic(os_disk(), lineage_path(m).text, buf_bytes(&text), 0600, m->em);
+    buf_deinit(&text);
+    if (rc == 0) m->saved_lineages = *l;
+    if (rc == 0) m->mark_is_unsaved = false;
+    return rc;
+}
+
 int mirror_save_lineages(struct mirror *m)
 {
     const struct mirror_lineages *l = &m->lineages;
-    char text[2 * (DIGITS + 1) + 1];
     if (m->v->checkpoint_file.len == 0 || m->trial != NULL) return 0;
     if (l->source == m->saved_lineages.source && l->dest == m->saved_lineages.dest) return 0;
-    (void)snprintf(text, sizeof text, "%016" PRIx64 " %016" PRIx64 "\n", l->source, l->dest);
-    const int rc = file_write_atomic(os_disk(), lineage_path(m).text, bytes_str(text), 0600, m->em);
-    if (rc == 0) m->saved_lineages = *l;
-    return rc;
+    return write_lineages(m);
 }
 
 /* A lineage that is absent or damaged stays unknown. A file that has outlasted its checkpoint does
@@ -68,7 +80,9 @@ static void load_lineages(struct mirror *m, struct buf *text)
         return;
     (void)text_parse_uint(bytes_of(text->data, DIGITS), 16, &l->source, NULL);
     (void)text_parse_uint(bytes_of(text->data + DIGITS + 1, DIGITS), 16, &l->dest, NULL);
-    if (m->saved > 0) m->lineages = *l;
+    if (m->saved == 0) return;
+    m->lineages = *l;
+    follow_mark_get(buf_bytes(text), &m->mark);
 }
 
 int mirror_save(struct mirror *m)
@@ -82,7 +96,8 @@ int mirror_save(struct mirror *m)
                                m->em);
     buf_deinit(&text);
     if (rc == 0) m->saved = m->revision;
-    return rc < 0 ? rc : mirror_save_lineages(m);
+    if (rc < 0) return rc;
+    return m->mark_is_unsaved ? write_lineages(m) : mirror_save_lineages(m);
 }
 
 /* The members from CLUSTER on are strings, and identify the mirror. */

@@ -285,6 +285,7 @@ int mirror_follow(struct mirror *m, int64_t until)
     if (m->saved == 0 && m->revision < m->v->revision) f.source.known = 0; /* --rev may wait */
     f.source.cluster_id = m->source_id;
     f.source.lineage = m->lineages.source;
+    f.source.mark = m->mark;
     f.source.impatient = m->v->once;
     f.source.watch.connect_timeout_ns = m->timeout_ns;
     f.source.watch.progress_interval_ns = m->v->once ? POLL_NS : TICK_NS;

@@ -9,6 +9,7 @@
 #include "../change/writer.h"
 #include "../keys/pager.h"
 #include "base/map.h"
+#include "follow/mark.h"
 
 struct mirror_values {
     struct bytes prefix, dest_prefix, checkpoint_file, max_deletes;
@@ -51,7 +52,9 @@ struct mirror {
     int64_t saved; /* the revision in the checkpoint file */
     struct mirror_lineages lineages;
     struct mirror_lineages saved_lineages; /* in the file beside the checkpoint */
-    bool hides_lineage;                    /* the destination denies its status to this user */
+    struct follow_mark mark;               /* the newest change that the destination has got */
+    bool mark_is_unsaved;
+    bool hides_lineage; /* the destination denies its status to this user */
 
     struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
 
@@ -118,10 +121,10 @@ bool mirror_dest_was_restored(struct mirror *m);
 
 /* --- checkpoint.c; all do nothing without --checkpoint-file --- */
 
-/* Sets `revision`, `copying`, `source_went_back`, `saved` and `lineages` if the file exists.
+/* Sets `revision`, `copying`, `source_went_back`, `saved`, `lineages` and `mark` if the file exists.
  * Errors: E_INVAL it is another mirror's, or not a checkpoint. */
 int mirror_load(struct mirror *m);
-/* Replaces the file, durably, and then calls mirror_save_lineages(). */
+/* Replaces the file, durably, and then records `lineages` and `mark` if they have changed. */
 int mirror_save(struct mirror *m);
 /* Records `lineages` if they have changed. The checkpoint must already show a copy that is due. */
 int mirror_save_lineages(struct mirror *m);

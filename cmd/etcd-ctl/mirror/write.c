@@ -105,6 +105,8 @@ int mirror_add(struct mirror *m, const Mvccpb__Event *event)
     if (rc < 0) return rc;
     if (m->trial != NULL) return op.deletes ? note_deletion(m->trial, op.key) : 0;
     m->unleased += !op.deletes && kv.lease != 0;
+    follow_mark_set(&m->mark, &kv, op.deletes);
+    m->mark_is_unsaved = true;
     return writer_add(&m->revisions, &op);
 }
 
@@ -113,13 +115,19 @@ int mirror_add(struct mirror *m, const Mvccpb__Event *event)
 struct source {
     struct mirror *m;
     struct key_pager keys;
+    bool is_copied; /* and not only compared */
 };
 
 static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
 {
     struct source *s = arg;
     const int rc = key_pager_next(&s->keys, out, em);
-    return rc < 0 ? rc : rename_key(s->m, &out->key);
+    if (rc < 0) return rc;
+    if (s->is_copied && out->mod_revision > s->m->mark.revision) {
+        follow_mark_set(&s->m->mark, out, false);
+        s->m->mark_is_unsaved = true;
+    }
+    return rename_key(s->m, &out->key);
 }
 
 /* Gives the source to `c`. `rules` has what differs between a copy and a check. The destination is
@@ -127,7 +135,7 @@ static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
 static int run_plan(struct mirror *m, struct change *c, struct plan_rules rules,
                     int64_t stored_revision)
 {
-    struct source s = {m, mirror_keys(m, false, m->revision)};
+    struct source s = {m, mirror_keys(m, false, m->revision), !c->only_counts};
     rules.command = PLAN_MIRROR;
     rules.prefix = m->dest_prefix;
     rules.allow_all = true;
@@ -165,6 +173,8 @@ int mirror_copy(struct mirror *m, bool compare)
     m->exceeds_limit = count.refusal != PLAN_ACCEPTED;
     if (rc < 0) return rc;
     m->copying = true;
+    m->mark.revision = 0;
+    m->mark_is_unsaved = true;
     rc = run_plan(m, &copy, rules, count.plan.stored_revision);
     if (rc < 0) return rc;
     m->unleased += copy.plan.notes[PLAN_NOTE_UNLEASED].count;

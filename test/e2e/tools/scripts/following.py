@@ -80,6 +80,8 @@ def with_a_copy(folder, column, last):
     f.source.start().ctl(*last)
     f.await_source()
     f.reached = saved_in(f.position)
+    if column == "mirror":  # which records its last event after the checkpoint
+        until(lambda: f"\n{f.reached:016x}" in Path(f"{f.position}.lineage").read_text(), "the mark")
     return f
 
 
@@ -96,9 +98,22 @@ def a_directory_that_is_copied_back_is_noticed(folder, column, last):
     f = with_a_copy(folder, column, last)
     with f.away():
         copy_back_and_catch_up(f)
-    status = f.outcome("has left the history").returncode
+    for _ in range(2):
+        expect(f.outcome("has left the history").returncode, 8 if column == "watch" else 1)
+        f.start()
+
+
+def a_mirror_checks_the_newest_key_of_its_copy(folder):
+    f = with_a_copy(folder, "mirror", ("put", "p/b", "x"))
+    f.command.kill()
+    f.position.unlink()
     f.start()
-    expect((status, f.outcome("has left the history").returncode), (status or 1, status))
+    until(lambda: f.position.exists() and not json.loads(f.position.read_text())["copying"]
+          and "\n0" in Path(f"{f.position}.lineage").read_text(), "the end of the copy")
+    f.command.kill()
+    copy_back_and_catch_up(f)
+    f.start()
+    f.outcome("has left the history")
 
 
 def a_compacted_last_event_is_no_gap(folder, column):
@@ -346,7 +361,8 @@ def add(tap):
                  a_watch_resumes_with_a_spent_timeout, a_watch_resumes_although_each_query_is_slow,
                  a_script_may_start_over_after_a_restore,
                  the_lineage_after_a_shorter_identity_does_not_count,
-                 try_ends_without_a_majority, a_future_revision_is_no_restore):
+                 try_ends_without_a_majority, a_future_revision_is_no_restore,
+                 a_mirror_checks_the_newest_key_of_its_copy):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     for column in ("watch", "mirror"):
         tap.case(f"following: {column}: an inherited lineage is no restore",
@@ -357,7 +373,7 @@ def add(tap):
                  a_compacted_last_event_is_no_gap, column)
         tap.long_case(f"following: {column}: an early notice moves no position",
                       an_early_notice_moves_no_position, column)
-    for column, last in (("watch", ("put", "p/a", "x")), ("watch", ("del", "p/a"))):
+    for column, last in (("watch", ("put", "p/a", "x")), ("mirror", ("del", "p/a"))):
         tap.case(f"following: {column}: a directory that is copied back is noticed: {last[0]}",
                  a_directory_that_is_copied_back_is_noticed, column, last)
     name = "following: a destination that becomes the source ends the mirror"
