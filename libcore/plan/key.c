@@ -167,8 +167,9 @@ static int decide_put(struct plan *p, struct plan_step *s)
     const struct plan_rules *r = &p->rules;
     const struct pb_kv was = s->stored != NULL ? *s->stored : (struct pb_kv){.lease = 0};
     const int64_t offered = r->lease == 0 && copies_leases(r) ? s->wanted->lease : r->lease;
+    const bool keeps_lease = r->keep_leased && was.lease != 0 && r->leases != PLAN_LEASES_IGNORED;
     int rc = 0;
-    s->kv.lease = r->keep_leased && was.lease != 0 ? was.lease : offered;
+    s->kv.lease = keeps_lease ? was.lease : offered;
     const bool is_equal = s->stored != NULL && was.lease == s->kv.lease &&
                           bytes_eq(was.value, s->kv.value);
     if (r->compares && r->condition == PLAN_IF_UNCHANGED &&

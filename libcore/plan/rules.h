@@ -22,7 +22,7 @@ enum plan_leases {
     PLAN_LEASES_IF_ALIVE, /* the source's; if that lease has ended, the key is skipped */
     PLAN_LEASES_REMOVED,
     PLAN_LEASES_STORED, /* each key keeps the lease that it has */
-    PLAN_LEASES_IGNORED /* leases are neither copied nor compared */
+    PLAN_LEASES_IGNORED /* leases are neither copied, compared nor kept */
 };
 
 /* The zero of each field that concerns a guard is the safe value. */
@@ -37,7 +37,7 @@ struct plan_rules {
     bool names_deletions;         /* the source lists the keys to delete */
     bool atomic;                  /* all changes form one transaction */
     bool dry_run;                 /* the changes are listed, and not made */
-    bool keep_leased;             /* a stored key that has a lease stays, and keeps the lease */
+    bool keep_leased;             /* a stored key that has a lease stays; see also `leases` */
     bool allow_all;               /* an empty prefix is meant to select all keys */
     bool allow_root, allow_empty;
     bool is_complete;    /* the source cannot have lost keys, so deletions need no limit */

@@ -16,7 +16,8 @@ const char *change_check_prefix(const struct plan_rules *rules)
                "`--allow-root`";
     if (rules->command == PLAN_ROLLBACK) return "rollback needs a `--prefix` that is not empty";
     if (rules->command == PLAN_MIRROR)
-        return "`--delete-extra` refuses an empty `--prefix`; omit it to mirror all keys";
+        return "`--delete-extra` refuses an empty `--prefix` or `--dest-prefix`; omit the flag if "
+               "you mean that";
     return "`--sync` needs a prefix that is not empty";
 }
 
@@ -44,8 +45,8 @@ int change__refuse_key(struct change *c, enum plan_refusal refusal, struct bytes
 static const char *why_unproven(const struct plan *p)
 {
     if (p->rules.command == PLAN_MIRROR)
-        return "the source was restored or replaced, and may have lost its data; restore it first, "
-               "or allow the deletions with --max-deletes";
+        return "the source may have lost its data; check it with --dry-run, and allow the "
+               "deletions with --max-deletes";
     return "a pipe cannot prove that it is complete; import a file whose producer has succeeded, "
            "or "
            "allow the deletions with --max-deletes";
@@ -53,16 +54,25 @@ static const char *why_unproven(const struct plan *p)
 
 static int describe_empty_source(const struct plan *p, struct errmsg *em)
 {
+    if (p->rules.command == PLAN_MIRROR)
+        return cli_fail(em, CLI_CONDITION_FALSE,
+                        "nothing was changed: the source has no keys, as if it had lost its data; "
+                        "restore it first, or allow the deletion of %" PRIu64
+                        " key(s) with --allow-empty and --max-deletes",
+                        p->deletions);
     return cli_fail(em, CLI_BAD_INPUT,
                     "the input has no keys; to delete all keys of the prefix, add --allow-empty");
 }
 
 static int describe_sibling(const struct plan *p, struct errmsg *em)
 {
-    errmsg_set(em, "it would be deleted too, because --prefix does not end with a slash; add the "
-                   "slash, or delete the key first");
+    const bool mirrors = p->rules.command == PLAN_MIRROR;
+    errmsg_set(em,
+               "it would be deleted too, because %s does not end with a slash; add the slash, or "
+               "delete the key first",
+               mirrors ? "the destination's prefix" : "--prefix");
     key_blame(em, plan_note_key(&p->notes[PLAN_NOTE_SIBLING]));
-    return CLI_ERROR;
+    return mirrors ? CLI_CONDITION_FALSE : CLI_ERROR; /* a supervisor restarts a mirror after 1 */
 }
 
 /* Sets the text of the run's error, and returns its exit code. */

@@ -26,11 +26,10 @@ static int encode(const struct mirror *m, struct buf *out)
     json_begin_object(&w, NULL);
     json_put_int(&w, "revision", m->revision);
     json_put_bool(&w, "copying", m->copying);
-    if (m->source_went_back) json_put_bool(&w, "source_went_back", true);
     json_put_hex(&w, "cluster_id", m->source_id);
     json_put_hex(&w, "dest_cluster_id", m->dest_id);
     json_put_base64(&w, "prefix_b64", m->v->prefix);
-    json_put_base64(&w, "dest_prefix_b64", m->dest_prefix);
+    json_put_base64(&w, "dest_prefix_b64", m->rules.prefix);
     json_end_object(&w);
     json_end_line(&w);
     return w.rc;
@@ -65,7 +64,7 @@ static int write_lineages(struct mirror *m)
 int mirror_save_lineages(struct mirror *m)
 {
     const struct mirror_lineages *l = &m->lineages;
-    if (m->v->checkpoint_file.len == 0 || m->trial != NULL) return 0;
+    if (m->v->checkpoint_file.len == 0) return 0;
     if (l->source == m->saved_lineages.source && l->dest == m->saved_lineages.dest) return 0;
     return write_lineages(m);
 }
@@ -88,7 +87,7 @@ static void load_lineages(struct mirror *m, struct buf *text)
 int mirror_save(struct mirror *m)
 {
     struct buf text;
-    if (m->v->checkpoint_file.len == 0 || m->trial != NULL) return 0;
+    if (m->v->checkpoint_file.len == 0) return 0;
     buf_init(&text, &os_heap, FILE_BYTES_MAX);
     int rc = encode(m, &text);
     if (rc == 0)
@@ -100,7 +99,8 @@ int mirror_save(struct mirror *m)
     return m->mark_is_unsaved ? write_lineages(m) : mirror_save_lineages(m);
 }
 
-/* The members from CLUSTER on are strings, and identify the mirror. */
+/* The members from CLUSTER on are strings, and identify the mirror. Only 0.8.0 wrote WENT_BACK,
+ * which is ignored. */
 enum { REVISION, COPYING, WENT_BACK, CLUSTER, DEST_CLUSTER, PREFIX, DEST_PREFIX, MEMBERS };
 
 /* Reads the members in any layout and order, since people edit the file with tools such as jq.
@@ -133,7 +133,6 @@ static bool decode_position(struct mirror *m, const struct json_token t[MEMBERS]
         return false;
     m->revision = m->saved = (int64_t)revision;
     m->copying = t[COPYING].truth;
-    m->source_went_back = t[WENT_BACK].truth;
     return true;
 }
 

@@ -28,6 +28,55 @@ static bool has_dest_credentials(const struct mirror_values *v)
            !v->insecure_transport;
 }
 
+static struct plan_rules rules_of(const struct mirror_values *v)
+{
+    const bool keeps_prefix = !v->no_dest_prefix && v->dest_prefix.len == 0;
+    return (struct plan_rules){.command = PLAN_MIRROR,
+                               .prefix = keeps_prefix ? v->prefix : v->dest_prefix,
+                               .compares = true,
+                               .deletes = v->delete_extra,
+                               .dry_run = v->dry_run,
+                               .keep_leased = v->keep_leased,
+                               .allow_all = true, /* see check_prefixes() */
+                               .allow_root = v->allow_root,
+                               .allow_empty = v->allow_empty,
+                               .leases = PLAN_LEASES_IGNORED,
+                               .max_deletes = v->max_deletes};
+}
+
+/* These return what is wrong with the flags, or NULL. */
+
+/* Only a flag that is omitted may stand for all keys, and not one whose value is empty. */
+static const char *check_prefixes(const struct mirror_values *v, struct cli_call *call)
+{
+    struct plan_rules rules = rules_of(v);
+    if ((v->prefix.len == 0 && ctl_flag_given(call, "prefix")) ||
+        (v->dest_prefix.len == 0 && ctl_flag_given(call, "dest-prefix"))) {
+        rules.prefix = BYTES_EMPTY;
+        rules.allow_all = false;
+    }
+    return change_check_prefix(&rules);
+}
+
+static const char *check_guards(const struct mirror_values *v, struct cli_call *call)
+{
+    const bool limited = ctl_flag_given(call, "max-deletes");
+    if (!v->delete_extra && limited) return "`--max-deletes` needs `--delete-extra`";
+    if (!v->delete_extra && (v->allow_empty || v->allow_root || v->keep_leased))
+        return "`--allow-empty`, `--allow-root` and `--keep-leased` need `--delete-extra`";
+    return limited ? change_check_limit(v->max_deletes) : NULL;
+}
+
+static const char *check_copy(const struct mirror_values *v)
+{
+    if (v->delete_extra && only_follows(v))
+        return "`--delete-extra` needs the copy that `--rev` skips";
+    if (v->dry_run && (only_follows(v) || (v->checkpoint_file.len > 0 && !v->delete_extra)))
+        return "`--dry-run` shows the copy that `--rev` skips, as `--checkpoint-file` does without "
+               "`--delete-extra`; omit that flag";
+    return NULL;
+}
+
 static int check_flags(const struct mirror_values *v, struct cli_call *call, struct errmsg *em)
 {
     if (call->args.count != 1)
@@ -41,17 +90,9 @@ static int check_flags(const struct mirror_values *v, struct cli_call *call, str
             em, CLI_BAD_ARGS,
             "a destination @CONTEXT has its own certificates and user; omit the flags for them");
     if (v->max_txn_ops < 0) return cli_fail(em, CLI_ERROR, "`--max-txn-ops` must not be negative");
-    if (v->delete_extra && only_follows(v))
-        return cli_fail(em, CLI_BAD_ARGS, "`--delete-extra` needs the copy that `--rev` skips");
-    const char *problem =
-        change_check_prefix(&(struct plan_rules){.command = PLAN_MIRROR,
-                                                 .prefix = v->prefix,
-                                                 .deletes = v->delete_extra,
-                                                 .allow_all = !ctl_flag_given(call, "prefix")});
-    if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
-    if (!ctl_flag_given(call, "max-deletes")) return CLI_OK;
-    problem = v->delete_extra ? change_check_limit(v->max_deletes)
-                              : "`--max-deletes` needs `--delete-extra`";
+    const char *problem = check_copy(v);
+    if (problem == NULL) problem = check_prefixes(v, call);
+    if (problem == NULL) problem = check_guards(v, call);
     return problem == NULL ? CLI_OK : cli_fail(em, CLI_BAD_ARGS, "%s", problem);
 }
 
@@ -95,7 +136,7 @@ static int probe(struct mirror *m, int64_t *current, bool *lacks_all)
 static int check_overlap(const struct mirror *m)
 {
     const struct bytes a = m->v->prefix;
-    const struct bytes b = m->dest_prefix;
+    const struct bytes b = m->rules.prefix;
     if (!m->v->delete_extra || m->source_id != m->dest_id || a.len == b.len) return 0;
     if (!key_has_prefix(a, b) && !key_has_prefix(b, a)) return 0;
     return CLI_INVALID(m->em,
@@ -115,11 +156,10 @@ static int check_start(const struct mirror *m, int64_t current)
 }
 
 /* Checks a source to which the checkpoint does not apply. */
-static int check_restored(struct mirror *m, int64_t current)
+static int check_restored(const struct mirror *m, int64_t current)
 {
     struct errmsg state = {"has another lineage"};
-    const int rc = mirror_check_loss(m, current);
-    if (rc < 0 || m->v->delete_extra) return rc;
+    if (m->v->delete_extra) return 0;
     if (current < m->saved) errmsg_set(&state, "is only at %" PRId64, current);
     return CLI_INVALID(m->em,
                        "%s is at revision %" PRId64
@@ -157,8 +197,7 @@ static int check_source(struct mirror *m, int64_t current)
     const bool restored = current < m->saved || follow_lineage_changed(m->lineages.source, lineage);
     rc = restored ? check_restored(m, current) : 0;
     if (restored || lineage != 0) m->lineages.source = lineage;
-    /* An unfinished copy may still have keys to delete. */
-    return restored || m->saved <= 1 || m->copying ? rc : mirror_check_history(m, current);
+    return rc;
 }
 
 /* --- the phases ------------------------------------------------------------------------------- */
@@ -253,31 +292,41 @@ static int check_destination(struct mirror *m)
     return mirror_check_loop(m);
 }
 
+static int copy_and_follow(struct mirror *m, int64_t current)
+{
+    int rc = check_destination(m);
+    if (rc == 0) rc = begin(m, current);
+    if (rc == 0) rc = mirror_save_lineages(m);
+    if (rc < 0) return rc;
+    return m->v->once ? finish_once(m, current) : follow_for_ever(m);
+}
+
 static int run(struct mirror *m)
 {
     int64_t current = 0;
     int rc = prepare(m, &current);
-    if (rc == 0) rc = check_destination(m);
-    if (rc == 0) rc = begin(m, current);
-    if (rc == 0) rc = mirror_save_lineages(m);
-    if (rc == 0) rc = m->v->once ? finish_once(m, current) : follow_for_ever(m);
+    if (rc == 0) rc = m->v->dry_run ? mirror_list(m) : copy_and_follow(m, current);
     if (rc == 0) return CLI_OK;
     (void)cli_explain(rc, m->em);
     if (rc == E_COMPACTED && m->saved > 0 && !m->v->delete_extra)
         errmsg_advise(m->em, rc, "--delete-extra brings the mirror up to date");
-    return m->exceeds_limit ? CLI_CONDITION_FALSE : CLI_ERROR;
+    return m->is_refused ? CLI_CONDITION_FALSE : CLI_ERROR;
 }
 
 static int ctl_make_mirror(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
-    const struct mirror_values *v = call->values;
-    struct mirror m = {.ctl = ctl, .v = v, .em = em, .dest_prefix = v->dest_prefix};
+    struct mirror_values values = *(const struct mirror_values *)call->values;
+    const struct mirror_values *v = &values;
+    struct mirror m = {.ctl = ctl, .v = v, .em = em, .rules = rules_of(v)};
+    values.once |= v->dry_run;
     int status = check_flags(v, call, em);
     if (status == CLI_OK) status = ctl_connect(ctl, call, em);
+    if (status == CLI_OK && v->dry_run && ctl->printer.format != CLI_SIMPLE &&
+        ctl->printer.format != CLI_JSONL)
+        return cli_fail(em, CLI_BAD_FEATURE, "`--dry-run` supports the formats simple and jsonl");
     if (status == CLI_OK) status = dial_destination(&m, call->args.items[0]);
     if (status != CLI_OK) return status;
-    if (!v->no_dest_prefix && v->dest_prefix.len == 0) m.dest_prefix = v->prefix;
     if ((v->once || ctl->timeout_given) && ctl->globals.command_timeout_ns > 0)
         m.timeout_ns = (uint64_t)ctl->globals.command_timeout_ns;
     m.reported_ns = ctl_now_ns();
@@ -316,29 +365,38 @@ static const struct cli_flag ROWS[] = {
     {"once", CLI_BOOL, 0, AT(once), NULL,
      "copy up to the source's current revision, verify the destination, and exit", NULL},
     {"delete-extra", CLI_BOOL, 0, AT(delete_extra), NULL,
-     "delete keys under the destination prefix that the source lacks", NULL},
+     "delete keys under the destination prefix that the source lacks, within --max-deletes", NULL},
     {"max-deletes", CLI_STRING, 0, AT(max_deletes), NULL,
-     "change nothing, and exit with 9, if --delete-extra would delete more than N or N% of the "
-     "keys",
-     NULL}};
+     "let --delete-extra delete up to N or N% of the keys; beyond that, change nothing and exit "
+     "with 9",
+     NULL},
+    {"allow-empty", CLI_BOOL, 0, AT(allow_empty), NULL,
+     "let --delete-extra delete keys although the source has none", NULL},
+    {"allow-root", CLI_BOOL, 0, AT(allow_root), NULL,
+     "let --delete-extra accept the destination prefix /", NULL},
+    {"keep-leased", CLI_BOOL, 0, AT(keep_leased), NULL,
+     "with --delete-extra: do not delete extra keys that have a lease", NULL},
+    {"dry-run", CLI_BOOL, 0, AT(dry_run), NULL,
+     "list the keys that the first copy would create, update or delete, and exit", NULL}};
 
 const struct cli_command ctl_make_mirror_command = {
     .name = "make-mirror",
     .usage = "[options] <destination>",
     .brief = "Mirror keys to another cluster",
-    .details = "Copy keys to another cluster, then apply their changes as they happen.\n\n"
-               "The source is the cluster of --endpoints. <destination> is a list of endpoints, or "
-               "@CONTEXT. Leases are not copied, but the deletion of an expired key is. The "
-               "command runs until it is interrupted, and prints the number of keys written every "
-               "30 seconds. With --once, it prints that number at the end.\n\n"
-               "Without --checkpoint-file or --rev, every start copies all keys again. Without "
-               "--delete-extra, keys that exist only at the destination are kept. If the source "
-               "was restored, or has lost its data, --delete-extra deletes keys only within "
-               "--max-deletes.\n\n"
-               "Examples:\n"
-               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
-               "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"
-               "      --max-deletes 10% --checkpoint-file mirror.json",
+    .details =
+        "Copy keys to another cluster, then apply their changes as they happen.\n\n"
+        "The source is the cluster of --endpoints. <destination> is a list of endpoints, or "
+        "@CONTEXT. Leases are not copied, but the deletion of an expired key is. The "
+        "command runs until it is interrupted, and prints the number of keys written every "
+        "30 seconds. With --once, it prints that number at the end.\n\n"
+        "Without --checkpoint-file or --rev, every start copies all keys again. Without "
+        "--delete-extra, keys that exist only at the destination are kept. That flag "
+        "deletes them only within --max-deletes, since a source that has lost its data lacks them "
+        "too. Try it with --dry-run first. The deletions that the mirror follows have no limit.\n\n"
+        "Examples:\n"
+        "  etcd-ctl make-mirror standby:2379 --prefix /app/ --checkpoint-file mirror.json\n"
+        "  etcd-ctl make-mirror standby:2379 --prefix /app/ --once --delete-extra \\\n"
+        "      --max-deletes 10% --checkpoint-file mirror.json",
     .group = CTL_GROUP_UTILITY,
     .rows = ROWS,
     .row_count = sizeof ROWS / sizeof *ROWS,

@@ -32,7 +32,7 @@ static int tolerate(struct mirror *m, int result)
 static struct key_pager source_view(const struct mirror *m)
 {
     struct key_pager source = mirror_keys(m, false, 0);
-    source.prefix = m->dest_prefix;
+    source.prefix = m->rules.prefix;
     source.keys_only = true;
     return source;
 }
@@ -100,7 +100,7 @@ static int put_probe_key(struct mirror *m, int64_t lease)
     char name[sizeof "make-mirror-probe-0123456789abcdef"];
     (void)snprintf(name, sizeof name, "make-mirror-probe-%016" PRIx64, os_seed());
     buf_reset(&m->key);
-    if (buf_put_bytes(&m->key, m->dest_prefix) < 0 || buf_put_bytes(&m->key, bytes_str(name)) < 0)
+    if (buf_put_bytes(&m->key, m->rules.prefix) < 0 || buf_put_bytes(&m->key, bytes_str(name)) < 0)
         return E_NOMEM;
     put.key = del.key = pb_binary(buf_bytes(&m->key));
     put.lease = lease;
@@ -171,7 +171,7 @@ static int refuse_if_same(struct mirror *m, int rc)
 int mirror_check_loop(struct mirror *m)
 {
     m->own_revision = 0;
-    if (m->v->once || !key_has_prefix(m->dest_prefix, m->v->prefix)) return 0;
+    if (m->v->once || !key_has_prefix(m->rules.prefix, m->v->prefix)) return 0;
     const int rc = compare_views(m);
     return refuse_if_same(m, rc == UNDECIDED ? decide_with_lease(m, true) : rc);
 }

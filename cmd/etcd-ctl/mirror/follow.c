@@ -10,11 +10,8 @@
 #include "../following.h"
 #include "cli/kv.h"
 #include "mirror.h"
-#include "os/heap.h"
-#include "os/seed.h"
 
 enum {
-    TRIAL_BYTES_MAX = 64 << 20,  /* of the deleted keys that a trial remembers */
     POLL_NS = 100 * 1000 * 1000, /* the longest wait for a response */
     TICK_NS = 1000 * 1000 * 1000 /* between checkpoints under load, and progress requests */
 };
@@ -74,84 +71,6 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     return rc;
 }
 
-/* A copy has no lease, unlike the key of a lock under which the mirror runs. */
-static bool is_lasting_copy(const struct mirror *m, const struct pb_kv *kv)
-{
-    return kv->lease == 0 &&
-           (m->trial == NULL || map_bytes_get(&m->trial->deleted, kv->key) == NULL);
-}
-
-/* Returns 1 if the destination has a key that may be a copy, and that the trial has not deleted,
- * 0, or an error. */
-static int has_copies(struct mirror *m)
-{
-    struct key_pager dest = mirror_keys(m, true, 0);
-    struct pb_kv kv = {.lease = 1};
-    int rc = key_pager_open(&dest, m->em);
-    while (rc == 0 && !is_lasting_copy(m, &kv))
-        rc = key_pager_next(&dest, &kv, m->em);
-    key_pager_close(&dest);
-    return rc < 0 && rc != E_NOTFOUND ? rc : rc == 0;
-}
-
-/* Any write makes a source that has lost its data look like a restored one, and enough writes like
- * the old one. So with --delete-extra, this fails with E_INVAL if only the destination has keys,
- * unless the source had some at revision `copied` (0: none), or has compacted that. */
-static int check_keys(struct mirror *m, int64_t copied)
-{
-    if (!m->v->delete_extra || m->v->max_deletes.len > 0) return 0;
-    struct key_pager source = mirror_keys(m, false, 0);
-    int rc = key_pager_peek(&source, m->em);
-    if (rc == 0 && source.total == 0 && copied > 0) {
-        source = mirror_keys(m, false, copied);
-        rc = key_pager_peek(&source, m->em);
-    }
-    if (rc == E_COMPACTED) { /* it cannot be told from a deletion, which must pass */
-        ctl_forget_error(m->ctl, m->em);
-        return 0;
-    }
-    if (rc == 0 && source.total == 0) rc = has_copies(m);
-    if (rc <= 0) return rc;
-    return CLI_INVALID(m->em,
-                       "the source has none of the keys, as if it was restored or replaced; the "
-                       "destination is left as it is; restore the source first, or allow the "
-                       "deletions with --max-deletes");
-}
-
-/* An earlier run may have copied keys after its last checkpoint, and the source may have deleted
- * them since. It then has an event for each. A source that has lost its data has no such events. */
-int mirror_check_history(struct mirror *m, int64_t current)
-{
-    int rc = check_keys(m, m->saved);
-    if (rc != E_INVAL || current == m->saved) return rc;
-    ctl_forget_error(m->ctl, m->em);
-    struct mirror_trial trial;
-    map_bytes_init(&trial.deleted, &os_heap, os_seed());
-    arena_init(&trial.keys, &os_heap, TRIAL_BYTES_MAX);
-    m->trial = &trial;
-    rc = mirror_follow(m, current);
-    if (rc == 0) rc = check_keys(m, 0);
-    m->trial = NULL;
-    map_bytes_deinit(&trial.deleted);
-    arena_deinit(&trial.keys);
-    return rc;
-}
-
-int mirror_check_loss(struct mirror *m, int64_t current)
-{
-    m->source_went_back = true;
-    const int rc = mirror_save(m);
-    if (rc < 0 || m->v->max_deletes.len > 0) return rc;
-    if (current > 1 || m->revision <= 1) return check_keys(m, 0);
-    return CLI_INVALID(m->em,
-                       "the mirror is at revision %" PRId64
-                       ", but the source is new and empty, as if it "
-                       "had lost its data; the destination is left as it is; restore the source "
-                       "first, or allow the deletions with --delete-extra and --max-deletes; "
-                       "see \"Measuring, comparing and mirroring keys\" in reference/commands.md",
-                       m->revision);
-}
-
 /* Describes a source that was restored or replaced. Returns the error. */
 static int explain_gap(struct mirror *m, const struct follower *source)
 {
@@ -159,7 +78,8 @@ static int explain_gap(struct mirror *m, const struct follower *source)
     if (source->gap == FOLLOW_OTHER_CLUSTER && source->cluster_id == m->dest_id)
         return CLI_INVALID(m->em, "the source's endpoints now lead to the destination, as after a "
                                   "failover; do not restart this mirror");
-    if (mirror_check_loss(m, source->known) < 0) return E_INVAL;
+    /* The next run must know how far the destination has come, to see that the source is behind. */
+    if (mirror_save(m) < 0) return E_INVAL;
     if (source->gap == FOLLOW_RESTORED)
         errmsg_set(m->em,
                    "the mirror is at revision %" PRId64 ", but the source went back to %" PRId64,
@@ -243,7 +163,7 @@ static int step(struct following *f)
 static int check_lineage(struct following *f)
 {
     struct mirror *m = f->m;
-    if (m->v->once || m->trial != NULL || ctl_now_ns() - f->checked_ns < TICK_NS) return 0;
+    if (m->v->once || ctl_now_ns() - f->checked_ns < TICK_NS) return 0;
     const bool is_other = mirror_dest_was_restored(m);
     f->checked_ns = ctl_now_ns();
     m->dest_went_back |= is_other;

@@ -8,20 +8,15 @@
 
 #include "../change/writer.h"
 #include "../keys/pager.h"
-#include "base/map.h"
 #include "follow/mark.h"
+#include "plan/rules.h"
 
 struct mirror_values {
     struct bytes prefix, dest_prefix, checkpoint_file, max_deletes;
     struct bytes cert, key, cacert, user, password;
     int64_t revision, max_txn_ops;
     bool no_dest_prefix, insecure_transport, once, delete_extra;
-};
-
-/* The keys of the destination that the source's events would delete. */
-struct mirror_trial {
-    struct map_bytes deleted;
-    struct arena keys;
+    bool dry_run, allow_empty, allow_root, keep_leased;
 };
 
 /* 0: not known. */
@@ -35,8 +30,8 @@ struct mirror {
     const struct mirror_values *v;
     struct errmsg *em;
     struct client *dest;
-    struct bytes dest_prefix; /* replaces v->prefix */
-    uint64_t timeout_ns;      /* of a request; 0: none */
+    struct plan_rules rules; /* their prefix replaces v->prefix */
+    uint64_t timeout_ns;     /* of a request; 0: none */
     uint64_t source_id, dest_id;
     uint64_t checked_id; /* of the destination at the last mirror_check_loop(); 0: there was none */
 
@@ -44,9 +39,6 @@ struct mirror {
     bool copying;          /* the destination has only a part of `revision` so far */
     int64_t dest_revision; /* of the destination, when it was last seen; 0: not known */
     bool dest_went_back;   /* since then, so it has lost writes */
-    /* The source was restored or replaced, and --delete-extra has not copied it since. The
-     * checkpoint keeps that, since the source's revision may pass the mirror's again. */
-    bool source_went_back;
     /* Of a put at a destination with the source's cluster ID, until the watch has passed it. */
     int64_t own_revision;
     int64_t saved; /* the revision in the checkpoint file */
@@ -56,13 +48,11 @@ struct mirror {
     bool mark_is_unsaved;
     bool hides_lineage; /* the destination denies its status to this user */
 
-    struct mirror_trial *trial; /* if set, neither events nor the checkpoint are written */
-
     struct writer revisions; /* that come after the copy */
     struct buf key;          /* the last one, with the destination's prefix */
     uint64_t written, reported_ns;
-    uint64_t unleased;  /* keys that were copied without their lease */
-    bool exceeds_limit; /* a comparison has failed for --max-deletes */
+    uint64_t unleased; /* keys that were copied without their lease */
+    bool is_refused;   /* the plan has refused a comparison */
 };
 
 /* --- write.c --- */
@@ -74,31 +64,23 @@ void mirror_deinit(struct mirror *m);
 /* Returns a pager of the destination's keys, or else of the source's at `revision`. */
 struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revision);
 
-/* Adds the change of an event to `revisions`, or else to `trial`. */
+/* Adds the change of an event to `revisions`. */
 int mirror_add(struct mirror *m, const Mvccpb__Event *event);
 /* Prints the number of keys written, if that is due. */
 void mirror_report(struct mirror *m);
 void mirror_print_count(struct mirror *m);
 
 /* Copies the source at `m->revision` (0: the latest, which is filled in). With `compare`, reads the
- * destination too, and writes only what differs, in batches. If that would exceed --max-deletes,
- * or delete any key without that flag although `source_went_back`, fails with E_INVAL, and changes
- * neither the destination nor the checkpoint. */
+ * destination too, and writes only what differs, in batches. If the plan refuses the deletions of
+ * --delete-extra, fails with E_INVAL, and changes neither the destination nor the checkpoint. */
 int mirror_copy(struct mirror *m, bool compare);
+/* Lists what a comparison with the latest revision would change, and fails where it would be
+ * refused. */
+int mirror_list(struct mirror *m);
 /* Checks that the destination has the source's keys of `m->revision`. */
 int mirror_verify(struct mirror *m);
 
 /* --- follow.c --- */
-
-/* Checks a source at revision `current`, which has reached the checkpoint. With --delete-extra,
- * fails with E_INVAL if it seems to have lost its data. Writes nothing, but may move
- * `m->revision`. */
-int mirror_check_history(struct mirror *m, int64_t current);
-/* Checks a source that was restored or replaced, and is at revision `current`. Fails with E_INVAL
- * if it seems to have lost its data, since copying it would empty the only remaining copy. It first
- * sets and saves `source_went_back`, since a later run may have other flags.
- * With --max-deletes, both checks pass, and that limit decides. */
-int mirror_check_loss(struct mirror *m, int64_t current);
 
 /* Applies the changes after `m->revision`, up to revision `until` or, with INT64_MAX, until an
  * error or `m->dest_went_back`.
@@ -121,7 +103,7 @@ bool mirror_dest_was_restored(struct mirror *m);
 
 /* --- checkpoint.c; all do nothing without --checkpoint-file --- */
 
-/* Sets `revision`, `copying`, `source_went_back`, `saved`, `lineages` and `mark` if the file exists.
+/* Sets `revision`, `copying`, `saved`, `lineages` and `mark` if the file exists.
  * Errors: E_INVAL it is another mirror's, or not a checkpoint. */
 int mirror_load(struct mirror *m);
 /* Replaces the file, durably, and then records `lineages` and `mark` if they have changed. */

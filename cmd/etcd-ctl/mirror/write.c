@@ -2,7 +2,7 @@
  *
  * A mirror usually begins with a copy: the source's keys are read at one revision and passed to the
  * engine (change/change.h), which can compare them with the destination's and write only the
- * differences. The same comparison, with the changes only counted, checks --max-deletes before a
+ * differences. The same comparison, with the changes only counted, checks the deletions before a
  * copy and verifies the destination.
  *
  * After the copy, follow.c passes each event of its watch to mirror_add(), which queues it in a
@@ -46,7 +46,7 @@ struct key_pager mirror_keys(const struct mirror *m, bool of_dest, int64_t revis
 {
     return (struct key_pager){.ctl = m->ctl,
                               .client = of_dest ? m->dest : NULL,
-                              .prefix = of_dest ? m->dest_prefix : m->v->prefix,
+                              .prefix = of_dest ? m->rules.prefix : m->v->prefix,
                               .revision = revision,
                               .no_timeout = !m->v->once};
 }
@@ -82,18 +82,10 @@ static int rename_key(struct mirror *m, struct bytes *key)
 {
     if (!key_has_prefix(*key, m->v->prefix)) return E_PROTO;
     buf_reset(&m->key);
-    int rc = buf_put_bytes(&m->key, m->dest_prefix);
+    int rc = buf_put_bytes(&m->key, m->rules.prefix);
     if (rc == 0) rc = buf_put_bytes(&m->key, keytext_name(m->v->prefix, *key));
     *key = buf_bytes(&m->key);
     return rc;
-}
-
-/* A key that does not fit counts as kept, which can only cause a refusal. */
-static int note_deletion(struct mirror_trial *t, struct bytes key)
-{
-    if (map_bytes_get(&t->deleted, key) != NULL) return 0;
-    const struct bytes copy = arena_copy(&t->keys, key);
-    return copy.data == NULL ? 0 : map_bytes_put(&t->deleted, copy, t);
 }
 
 int mirror_add(struct mirror *m, const Mvccpb__Event *event)
@@ -103,7 +95,6 @@ int mirror_add(struct mirror *m, const Mvccpb__Event *event)
         .key = kv.key, .value = kv.value, .deletes = event->type != MVCCPB__EVENT__EVENT_TYPE__PUT};
     const int rc = rename_key(m, &op.key);
     if (rc < 0) return rc;
-    if (m->trial != NULL) return op.deletes ? note_deletion(m->trial, op.key) : 0;
     m->unleased += !op.deletes && kv.lease != 0;
     follow_mark_set(&m->mark, &kv, op.deletes);
     m->mark_is_unsaved = true;
@@ -115,7 +106,7 @@ int mirror_add(struct mirror *m, const Mvccpb__Event *event)
 struct source {
     struct mirror *m;
     struct key_pager keys;
-    bool is_copied; /* and not only compared */
+    struct follow_mark *newest; /* gets the key that was written last; may be NULL */
 };
 
 static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
@@ -123,72 +114,89 @@ static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
     struct source *s = arg;
     const int rc = key_pager_next(&s->keys, out, em);
     if (rc < 0) return rc;
-    if (s->is_copied && out->mod_revision > s->m->mark.revision) {
-        follow_mark_set(&s->m->mark, out, false);
-        s->m->mark_is_unsaved = true;
-    }
+    if (s->newest != NULL && out->mod_revision > s->newest->revision)
+        follow_mark_set(s->newest, out, false);
     return rename_key(s->m, &out->key);
 }
 
-/* Gives the source to `c`. `rules` has what differs between a copy and a check. The destination is
- * read at `stored_revision`, or with 0 at its latest. */
-static int run_plan(struct mirror *m, struct change *c, struct plan_rules rules,
-                    int64_t stored_revision)
+/* Gives the source to `c`. The destination is read at `stored_revision`, or with 0 at its latest. */
+static int run_plan(struct mirror *m, struct change *c, const struct plan_rules *rules,
+                    int64_t stored_revision, struct follow_mark *newest)
 {
-    struct source s = {m, mirror_keys(m, false, m->revision), !c->only_counts};
-    rules.command = PLAN_MIRROR;
-    rules.prefix = m->dest_prefix;
-    rules.allow_all = true;
-    rules.deletes = m->v->delete_extra;
-    rules.leases = PLAN_LEASES_IGNORED;
+    struct source s = {m, mirror_keys(m, false, m->revision), newest};
     c->out = writer_of(m);
-    if (!rules.compares) c->out.keys_max = 1; /* one put per key, as upstream */
+    if (!rules->compares) c->out.keys_max = 1; /* one put per key, as upstream */
     if (m->v->once) c->out.bar = cli_bar_for(&m->ctl->err);
-    int rc = change_init(c, &rules);
+    int rc = change_init(c, rules);
     c->plan.stored_revision = stored_revision;
     if (rc == 0) rc = key_pager_open(&s.keys, m->em);
     m->revision = s.keys.revision;
-    if (rc == 0 && !c->only_counts) rc = mirror_save(m);
+    if (rc == 0 && !c->only_counts && !rules->dry_run) rc = mirror_save(m);
     if (rc == 0)
         rc = change_compare(c, (struct offline_key_stream){next_key, &s}, (uint64_t)s.keys.total);
-    if (!c->only_counts && s.keys.total == 0 && c->plan.deletions > 0)
-        cli_warn(&m->ctl->err,
-                 "the source has no keys, so all keys of the destination are deleted");
     if (!c->only_counts) rc = change_finish(c, rc);
     if (c->out.counts.revision > 0) m->dest_revision = c->out.counts.revision;
+    m->is_refused = c->refusal != PLAN_ACCEPTED;
     key_pager_close(&s.keys);
     change_deinit(c);
     return rc;
 }
 
-/* The copy writes while it compares, so a limit needs an earlier pass over the same revisions. */
+/* The copy writes while it compares, so its deletions are checked by an earlier pass over the same
+ * revisions. Gives that of the destination. Returns 1 if there may be changes, 0, or an error. */
+static int check_deletions(struct mirror *m, int64_t *stored_revision, struct follow_mark *newest)
+{
+    struct key_pager dest = mirror_keys(m, true, 0);
+    struct change c = {.only_counts = true};
+    int rc = key_pager_peek(&dest, m->em);
+    *stored_revision = dest.revision;
+    if (rc == 0 && dest.total == 0) return 1;
+    if (rc == 0) rc = run_plan(m, &c, &m->rules, dest.revision, newest);
+    return rc < 0 ? rc : c.plan.puts + c.plan.deletions > 0;
+}
+
 int mirror_copy(struct mirror *m, bool compare)
 {
-    const struct plan_rules rules = {.compares = compare,
-                                     .is_complete = !m->source_went_back || !m->v->delete_extra,
-                                     .max_deletes = m->v->max_deletes};
-    struct change count = {.only_counts = true};
-    struct change copy = {.only_counts = false};
-    int rc = rules.max_deletes.len > 0 || !rules.is_complete ? run_plan(m, &count, rules, 0) : 0;
-    m->exceeds_limit = count.refusal != PLAN_ACCEPTED;
+    struct plan_rules rules = m->rules;
+    struct change c = {.only_counts = false};
+    struct follow_mark newest = {.revision = 0};
+    int64_t stored_revision = 0;
+    int rc = rules.deletes ? check_deletions(m, &stored_revision, &newest) : 1;
+    rules.compares = compare;
+    if (rc > 0) {
+        m->copying = true;
+        m->mark.revision = 0;
+        m->mark_is_unsaved = true;
+        rc = run_plan(m, &c, &rules, stored_revision, &newest);
+    }
     if (rc < 0) return rc;
-    m->copying = true;
-    m->mark.revision = 0;
-    m->mark_is_unsaved = true;
-    rc = run_plan(m, &copy, rules, count.plan.stored_revision);
-    if (rc < 0) return rc;
-    m->unleased += copy.plan.notes[PLAN_NOTE_UNLEASED].count;
+    m->unleased += c.plan.notes[PLAN_NOTE_UNLEASED].count;
     m->copying = false;
-    if (m->v->delete_extra) m->source_went_back = false;
+    m->mark = newest;
+    m->mark_is_unsaved = true;
     return mirror_save(m);
+}
+
+int mirror_list(struct mirror *m)
+{
+    struct change c = {.only_counts = false};
+    m->revision = 0;
+    const int rc = run_plan(m, &c, &m->rules, 0, NULL);
+    if (rc == 0) change_print_forecast(m->ctl, &c.plan.puts, &c.plan.deletions);
+    return rc;
 }
 
 int mirror_verify(struct mirror *m)
 {
     struct change c = {.only_counts = true};
-    const int rc = run_plan(m, &c, (struct plan_rules){.compares = true, .is_complete = true}, 0);
+    const int rc = run_plan(m, &c, &m->rules, 0, NULL);
     const uint64_t count = c.plan.puts + c.plan.deletions;
-    if (rc < 0 || count == 0) return rc;
+    /* What the plan makes of a difference does not matter, since nothing is to be changed. */
+    if (m->is_refused) {
+        m->is_refused = false;
+    } else if (rc < 0 || count == 0) {
+        return rc;
+    }
     return CLI_INVALID(m->em,
                        "the destination differs from revision %" PRId64 " of the source in %" PRIu64
                        " key(s), so something else has changed it; --delete-extra makes it equal",

@@ -87,9 +87,9 @@ static void each_guard_is_where_the_manual_says(void **state)
         enum plan_guard guard;
         const char *commands; /* import, put, del, rollback, mirror, export */
     } ROWS[] = {{stops_empty_prefix, PLAN_GUARD_EMPTY_PREFIX, "x..xxx"},
-                {stops_root_prefix, PLAN_GUARD_ROOT_PREFIX, "x....x"},
-                {stops_sibling, PLAN_GUARD_SIBLING, "x....."},
-                {stops_empty_source, PLAN_GUARD_EMPTY_SOURCE, "x....x"},
+                {stops_root_prefix, PLAN_GUARD_ROOT_PREFIX, "x...xx"},
+                {stops_sibling, PLAN_GUARD_SIBLING, "x...x."},
+                {stops_empty_source, PLAN_GUARD_EMPTY_SOURCE, "x...xx"},
                 {stops_unlimited_deletion, PLAN_GUARD_LIMIT, "x...x."},
                 {spares_own_lock, PLAN_GUARD_OWN_LOCK, "x..xx."},
                 {checks_renamed_lease, PLAN_GUARD_RENAMED_LEASE, "x....."},

@@ -45,6 +45,8 @@ static const struct row {
             {PLAN_MIRROR, NO_FLAG, A, ABSENT, PLAN_DO_DELETE, A, LEASED, false},
             {PLAN_MIRROR, NO_FLAG, ABSENT, A, PLAN_DO_PUT, NONE, UNLEASED, false},
             {PLAN_MIRROR, NO_FLAG, A, NONE, PLAN_DO_PUT, NONE, UNLEASED, false},
+            {PLAN_MIRROR, KEEP_LEASED, A, ABSENT, PLAN_DO_NOTHING, A, 0, false},
+            {PLAN_MIRROR, KEEP_LEASED, A, NONE, PLAN_DO_PUT, NONE, UNLEASED, false},
             {PLAN_MIRROR, NO_FLAG, NONE, A, PLAN_DO_NOTHING, A, 0, true}};
 
 static struct plan_rules rules_for(const struct row *row)

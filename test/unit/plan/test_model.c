@@ -88,9 +88,9 @@ static void choose_flags(struct world *w, struct plan_rules *r)
     if (r->command == PLAN_ROLLBACK) return;
     w->limit = (int)prng_between(&w->rng, -1, 4);
     if (w->limit >= 0) r->max_deletes = bytes_str(LIMITS[w->limit]);
-    if (r->command == PLAN_MIRROR) return;
     r->allow_empty = chance(w, 2);
     r->keep_leased = chance(w, 4);
+    if (r->command == PLAN_MIRROR) return;
     r->is_complete = chance(w, 2);
     r->atomic = chance(w, 4);
     if (chance(w, 2)) r->condition = PLAN_IF_UNCHANGED;
@@ -271,7 +271,7 @@ static void check_deletion(const struct world *w, int key)
     const struct plan_rules *r = &w->rules;
     PROMISE(w, is_extra(w, key));
     PROMISE(w, key != w->intruder || r->command == PLAN_MIRROR);
-    if (r->command != PLAN_IMPORT) return;
+    if (r->command == PLAN_ROLLBACK) return;
     PROMISE(w, has_source_key(w, 0) || r->allow_empty);
     PROMISE(w, key < SIBLINGS || has_source_key(w, SIBLINGS));
 }

@@ -104,7 +104,7 @@ def once_writes_only_what_differs(folder, program=None):
     fill(p.dest, {b"p/7": "x", b"p/8": "other", b"p/extra": "1", b"outside": "1"})
     expect(p.once("--prefix=p/"), 299)
     expect(values(p.dest), {**values(p.source), "p/extra": "1", "outside": "1"})
-    expect(p.once("--prefix=p/", "--delete-extra"), 1)
+    expect(p.once("--prefix=p/", "--delete-extra", "--max-deletes=1"), 1)
     expect(values(p.dest), {**values(p.source), "outside": "1"})
     expect(p.once("--prefix=p/", "--delete-extra"), 0)
 
@@ -168,7 +168,7 @@ def delete_extra_recovers_from_a_compaction(folder):
     compacted = "Error: etcdserver: mvcc: required revision has been compacted"
     expect(refused(1, compacted, *p.command("--rev=2")).stderr, compacted + "\n")
     expect_in("--delete-extra", refused(1, compacted, *p.command(p.checkpoint)).stderr)
-    mirror = Background(*p.command(p.checkpoint, "--delete-extra"))
+    mirror = Background(*p.command(p.checkpoint, "--delete-extra", "--max-deletes=1"))
     p.wait_for({"b": "2", "c": "v"})
     port = p.source.port  # the source changes where the mirror cannot see it
     p.source.stop()
@@ -190,7 +190,8 @@ def delete_extra_keeps_its_own_lock(folder):
     put(p.dest, "q/extra")
     script = (f'for key in {lease} extra; do etcd-ctl --endpoints={p.dest.endpoint} put q/lock/$key'
               f' v --lease={lease} --command-timeout={DEADLINE_S}s; done; exec "$@"')
-    mirror = p.command("--prefix=p/", "--dest-prefix=q/", "--once", "--delete-extra")
+    mirror = p.command("--prefix=p/", "--dest-prefix=q/", "--once", "--delete-extra",
+                       "--max-deletes=2")
     done = run("etcd-ctl", f"--endpoints={p.dest.endpoint}", f"--dial-timeout={DEADLINE_S}s",
                "lock", "q/lock", "--ttl=3600", "--", "env", f"PATH={BIN}:{os.environ['PATH']}",
                "sh", "-ec", script, "sh", *mirror)
@@ -243,10 +244,44 @@ def a_source_that_lost_its_data_is_not_copied(folder):
     shutil.rmtree(p.source.data)
     p.source.start()
     status, errors = mirror.wait()
-    expect(status, 1)
-    expect_in("the source is new and empty", errors)
-    refused(1, "the source is new and empty", *command, "--once")
+    expect(status, 9)
+    expect_in("the source has no keys", errors)
+    refused(9, "the source has no keys", *command, "--max-deletes=2")
+    put(p.source, "a")
+    refused(9, "1 of 2 key(s) would be deleted", *command)
     expect(values(p.dest), {"a": "v", "b": "v"})
+
+
+def delete_extra_checks_its_prefix(folder):
+    p = Pair(folder)
+    put(p.source, "/app/a")
+    put(p.dest, "/apple/own")
+    flags = ("--delete-extra", "--max-deletes=100%")
+    refused(9, 'key "/apple/own"', *p.command("--prefix=/app", *flags))
+    refused(128, "an empty `--prefix`", *p.command("--prefix=", *flags))
+    refused(128, "`--dest-prefix`", *p.command("--prefix=/app/", "--dest-prefix=", *flags))
+    refused(128, "`--allow-root`", *p.command("--prefix=/app/", "--dest-prefix=/", *flags))
+    expect(values(p.dest), {"/apple/own": "v"})
+    expect(p.once("--prefix=/", "--allow-root", *flags), 2)
+
+
+def a_dry_run_writes_nothing(folder):
+    """It fails where the mirror would, and takes a checkpoint of 0.8.0."""
+    p = Pair(folder)
+    fill(p.source, {b"a": "1", b"b": "2"})
+    p.once(p.checkpoint)
+    p.edit_checkpoint(source_went_back=True)
+    p.source.ctl("del", "a")
+    put(p.source, "c")
+    before, command = (p.saved(), revision(p.dest)), p.command("--dry-run")
+    expect(run(*command).stdout, "+ c\n")
+    for flag in (p.checkpoint, "--rev=2"):
+        refused(128, "`--dry-run` shows the copy", *command, flag)
+    command += (p.checkpoint, "--delete-extra")
+    refused(9, "1 of 2 key(s) would be deleted", *command)
+    done = run(*command, "--max-deletes=1")
+    expect((done.stdout, done.stderr), ("- a\n+ c\n", "1 key(s) would be written and 1 deleted\n"))
+    expect((p.saved(), revision(p.dest)), before)
 
 
 def a_limit_stops_a_running_mirror(folder):
@@ -259,11 +294,11 @@ def a_limit_stops_a_running_mirror(folder):
     p.wait_for({"a": "v", "b": "v"})
     p.source.ctl("del", "b")
     until(lambda: p.saved().get("revision") == 3, "the mirror follows")
-    marked = {**p.saved(), "source_went_back": True}
+    saved = p.saved()
     p.source.kill()
     shutil.rmtree(p.source.data)
     put(p.source.start(), "registered")
-    expect((mirror.wait()[0], values(p.dest), p.saved()), (9, {"a": "v"}, marked))
+    expect((mirror.wait()[0], values(p.dest), p.saved()), (9, {"a": "v"}, saved))
 
 
 def a_revision_may_have_a_key_twice(folder, program):
@@ -314,7 +349,7 @@ def refusals_write_nothing(folder):
     refused(1, "is not a checkpoint", *p.command("--prefix=p/", p.checkpoint))
     refused(1, "no such file", *p.command(f"--checkpoint-file={folder}/none/checkpoint"))
     refused(128, "needs the copy", *p.command("--rev=2", "--delete-extra"))
-    refused(128, "an empty `--prefix`", *p.command("--prefix", "", "--once", "--delete-extra"))
+    refused(128, "need `--delete-extra`", *p.command("--keep-leased"))
     for flag in ("--once", f"--checkpoint-file={folder}/future"):
         refused(1, "at most 4", *p.command("--rev=5", flag))
     expect(os.path.exists(f"{folder}/future"), False)
@@ -555,7 +590,8 @@ def add(tap):
                  a_source_that_lost_its_data_is_not_copied, delete_extra_keeps_its_own_lock,
                  once_waits_for_the_events_of_its_backlog, does_not_read_its_own_writes,
                  a_twin_of_the_source_is_another_cluster, a_restored_destination_is_copied_again,
-                 a_full_twin_still_gets_deletions,
+                 a_full_twin_still_gets_deletions, delete_extra_checks_its_prefix,
+                 a_dry_run_writes_nothing,
                  a_namespace_hides_no_loop, namespaces_that_look_alike_are_a_valid_pair,
                  a_write_only_user_does_not_loop, a_write_only_user_mirrors_between_namespaces,
                  a_write_only_user_mirrors_to_another_cluster, a_write_only_user_mirrors_to_a_twin):

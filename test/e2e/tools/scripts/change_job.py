@@ -7,6 +7,7 @@ from harness import DEADLINE_S, PATIENCE, Member, until
 
 # The commands that keep running begin as these do.
 BEGINS_AS = {"mirror": "once", "follow": "files"}
+LIMIT = "--max-deletes=100%"  # of a mirror
 
 
 def lines_of(pairs, prefix="d/"):
@@ -52,7 +53,7 @@ class Job:
             self.fill(self.wanted, "s/")
             return ["make-mirror", "ENDPOINT", "--prefix=s/", "--dest-prefix=d/",
                     "--delete-extra", f"--checkpoint-file={self.checkpoint}",
-                    f"--once={not self.follows}"]
+                    LIMIT, f"--once={not self.follows}"]
         if self.column == "files":
             words = ["export", "d/", f"--dir={self.directory}", "--sync"]
             self.fill(self.stored)
@@ -88,7 +89,7 @@ class Job:
                 return out.read_text() or "Warning" in err.read_text()
             text = self.checkpoint.exists() and self.checkpoint.read_text()
             saved = json.loads(text) if text and text != before else {"copying": True}
-            return not saved["copying"] and "source_went_back" not in saved
+            return not saved["copying"]
         before = self.checkpoint.exists() and self.checkpoint.read_text()
         with out.open("w") as stdout, err.open("w") as stderr, subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr) as child:

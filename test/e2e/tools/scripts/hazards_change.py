@@ -10,9 +10,10 @@ import socket
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 import kinds
-from change_job import Job, lines_of
+from change_job import LIMIT, Job, lines_of
 from deliver import expect_durable, traced
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in
 from relay import Relay
@@ -45,12 +46,15 @@ def dry_run(folder, column):
     done = ends_at(STORED, Job(folder, column, WANTED, STORED), "--dry-run")
     listed = {"import": "d/added\nd/changed\nd/same\n", "del": "d/extra\n"}
     expect(done.stdout, listed.get(column, "+ d/added\n! d/changed\n- d/extra\n"))
+    expect(list(Path(folder).glob("checkpoint*")), [])
     return done
 
 
 def too_many_deletions(folder, column):
     """For the commands with --max-deletes."""
-    return ends_at(STORED, Job(folder, column, WANTED, STORED), "--max-deletes=0")
+    job = Job(folder, column, WANTED, STORED)
+    job.words = [word for word in job.words if word != LIMIT]
+    return ends_at(STORED, job, "--max-deletes=0")
 
 
 def filter_drops_a_line(folder, column):
@@ -129,10 +133,12 @@ def stored_lease(folder, column):
 
 
 def keep_leased(folder, column):
-    """For the commands with that flag."""
+    """For the commands with that flag that end."""
     job = Job(folder, column, WANTED, STORED)
     leases = {name: lease(job, f"d/{name}", "old") for name in STORED}
     done = ends_at({**STORED, **WANTED}, job, "--keep-leased")
+    if column == "once":
+        del leases["changed"]  # a copy never has a lease
     expect((job.keys("lease"), done.stdout), (leases, "2\n"))
     return done
 
@@ -289,115 +295,39 @@ def roles_are_unreadable(folder, column):
 def source_is_empty(folder, column):
     """For the commands that delete what the source lacks."""
     job = Job(folder, column, {}, STORED)
-    done = job.run()
-    expect(job.result(), {} if column in ("back", "once", "mirror") else STORED, done.stderr)
-    return done
-
-
-def with_a_lost_source(folder, column):
-    job = Job(folder, column, WANTED, STORED)
-    job.words[1] = job.member.endpoint
-    os.mkdir(f"{folder}/source")
-    source = Member(f"{folder}/source").start()
-    source.ctl("import", "--batch=1", input=lines_of(WANTED, "s/"))
-    succeeds(job, endpoint=source.endpoint)
-    source.kill()
-    shutil.rmtree(source.data)
-    return job, source.start()
-
-
-def empties_only_with_a_limit(job, stored, **options):
-    """A run with too low a limit must not weaken the refusal of the next."""
-    expect(ends_at(stored, job, "--max-deletes=99%", **options).returncode, 9)
-    done = ends_at(stored, job, **options)
-    expect_in("--max-deletes", done.stderr)
-    ends_at({}, job, f"--max-deletes={len(stored)}", **options)
+    done = ends_at({} if column == "back" else STORED, job)
+    if column != "back":
+        expect_in("--allow-empty", done.stderr)
+    if job.column == "once":
+        ends_at({}, job, "--allow-empty")
     return done
 
 
 def source_lost_its_data(folder, column):
-    """A mirror that has a checkpoint knows that its source was not always empty."""
-    job, source = with_a_lost_source(folder, column)
-    return empties_only_with_a_limit(job, WANTED, endpoint=source.endpoint)
-
-
-def lost_source_is_written(folder, column):
-    """As above, but a client has written another key. An empty destination is accepted."""
-    job, source = with_a_lost_source(folder, column)
-    source.ctl("put", "health", "1")
-    done = ends_at(WANTED, job, endpoint=source.endpoint)
-    job.member.ctl("del", "d/", "--prefix")
-    expect(job.run(endpoint=source.endpoint).stderr, "")
-    return done
-
-
-def lost_source_catches_up(folder, column):
-    """As above, but such writes have passed the revision of the checkpoint. A client has then
-    written and deleted a key of which the destination has the only copy."""
-    job, source = with_a_lost_source(folder, column)
-    source.ctl("import", "--batch=1", input=lines_of({**WANTED, **STORED}, "other/"))
-    source.ctl("put", "s/same", "another")
-    source.ctl("del", "s/same")
-    return ends_at(WANTED, job, endpoint=source.endpoint)
-
-
-def lost_source_gets_a_key(folder, column):
-    """As above, but a client has written a key of the prefix. Deletions then need a limit, also
-    once the source has passed the checkpoint."""
-    job, source = with_a_lost_source(folder, column)
-    source.ctl("put", "s/same", "registered")
-    expect(ends_at(WANTED, job, "--max-deletes=50%", endpoint=source.endpoint).returncode, 9)
-    expect_in("2 of 3 key(s)", ends_at(WANTED, job, endpoint=source.endpoint).stderr)
+    """For mirrors. A client has written one key since. Neither a checkpoint nor its absence, nor a
+    refusal before, lets a run delete without a limit."""
+    job = Job(folder, column, WANTED, {})
+    job.words[1] = job.member.endpoint
+    job.words.remove(LIMIT)
+    os.mkdir(f"{folder}/source")
+    source = Member(f"{folder}/source").start()
+    source.ctl("import", "--batch=1", input=lines_of(WANTED, "s/"))
+    succeeds(job, endpoint=source.endpoint)
+    saved = job.checkpoint.read_text()
+    source.kill()
+    shutil.rmtree(source.data)
+    source.start().ctl("put", "s/same", "registered")
+    job.checkpoint.unlink()
+    expect(ends_at(WANTED, job, endpoint=source.endpoint).returncode, 9, "without a checkpoint")
+    job.checkpoint.write_text(saved)
+    for flag in ("--max-deletes=50%", "--dry-run"):
+        expect(ends_at(WANTED, job, flag, endpoint=source.endpoint).returncode, 9, flag)
     source.ctl("import", "--batch=1", input=lines_of(WANTED, "other/"))
     done = ends_at(WANTED, job, endpoint=source.endpoint)
+    expect_in("2 of 3 key(s) would be deleted", done.stderr)
+    expect(job.checkpoint.read_text(), saved)
     ends_at({"same": "registered"}, job, "--max-deletes=2", endpoint=source.endpoint)
-    source.ctl("put", "s/later", "v")
-    source.ctl("del", "s/same")
-    ends_at({"later": "v"}, job, endpoint=source.endpoint)
     return done
-
-
-def loss_precedes_the_flag(folder, column):
-    """As above, but only a run without --delete-extra has seen the source behind."""
-    job, source = with_a_lost_source(folder, column)
-    source.ctl("put", "s/same", "registered")
-    expect_in("--delete-extra copies it again",
-              ends_at(WANTED, job, "--delete-extra=false", endpoint=source.endpoint).stderr)
-    source.ctl("import", "--batch=1", input=lines_of(WANTED, "other/"))
-    return ends_at(WANTED, job, endpoint=source.endpoint)
-
-
-def only_key_is_a_stray(folder, column):
-    """For mirrors. A healthy source without keys looks like a lost one."""
-    job = Job(folder, column, {}, {})
-    job.member.ctl("put", "other", "v")
-    succeeds(job)
-    job.member.ctl("put", "d/stray", "v")
-    return empties_only_with_a_limit(job, {"stray": "v"})
-
-
-def source_is_emptied(folder, column):
-    """For mirrors. A real deletion of all keys passes, also after a compaction or a failed run."""
-    job = Job(folder, column, WANTED, STORED)
-    succeeds(job)
-    job.member.ctl("del", "s/", "--prefix")
-    ends_at({}, job)
-    while_empty = job.checkpoint.read_text()
-    job.fill(WANTED, "s/")
-    succeeds(job)
-    job.member.ctl("del", "s/", "--prefix")
-    job.checkpoint.write_text(while_empty)  # as if the run had died before it saved
-    ends_at({}, job)
-    job.fill(WANTED, "s/")
-    succeeds(job)
-    job.member.ctl("compaction", str(job.fill({}, "s/")))
-    ends_at({}, job)
-    job.fill(STORED)
-    unfinished = job.checkpoint.read_text().replace('"copying":false', '"copying":true')
-    job.checkpoint.write_text(unfinished)
-    ends_at({}, job)
-    lease(job, "d/lock", "")  # a key with a lease is no copy
-    return ends_at({}, job)
 
 
 def with_an_ending(folder, column, ending, *flags):
@@ -935,9 +865,7 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, filter_drops_a_line, key_is_u
            keep_leased, input_moves_a_lease, lease_has_ended, lock_was_released, lease_is_unknown,
            locks_become_permanent, locks_get_a_new_lease, locks_arrive_later, renamed_lease,
            renamed_lease_is_safe, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,
-           source_lost_its_data, lost_source_is_written, lost_source_catches_up,
-           lost_source_gets_a_key, loss_precedes_the_flag, only_key_is_a_stray, source_is_emptied,
-           producer_has_failed,
+           source_lost_its_data, producer_has_failed,
            producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
            whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
            first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,

@@ -328,7 +328,7 @@ def source_has_lost_all(folder, column):
     if column == "wait":
         f.command.wait_for("as after a restore")
         f.source.ctl("put", "p/goal", "new")
-    return f.outcome("new and empty" if column == "mirror" else "restore")
+    return f.outcome("restore")
 
 
 def cluster_is_replaced(folder, column):
