@@ -24,10 +24,11 @@ enum plan_guard {
     PLAN_GUARD_KEEP_LEASED,   /* --keep-leased spares the keys that have a lease */
     PLAN_GUARD_RENAMED_LEASE, /* a copy under a new name must not stop a lease's renewals */
     PLAN_GUARD_NEWER_KEY,     /* a key that was written after the comparison is not deleted */
-    PLAN_GUARD_PUTS_FIRST     /* nothing is deleted before all puts have succeeded */
+    PLAN_GUARD_PUTS_FIRST,    /* nothing is deleted before all puts have succeeded */
+    PLAN_GUARD_SERVER_LIMITS  /* a dry run reports what a server with default limits rejects */
 };
 
-enum { PLAN_COMMAND_COUNT = PLAN_EXPORT + 1, PLAN_GUARD_COUNT = PLAN_GUARD_PUTS_FIRST + 1 };
+enum { PLAN_COMMAND_COUNT = PLAN_EXPORT + 1, PLAN_GUARD_COUNT = PLAN_GUARD_SERVER_LIMITS + 1 };
 
 /* Returns why `command` lacks `guard`, in static storage, or NULL if it has the guard. */
 const char *plan_exemption(enum plan_command command, enum plan_guard guard);

@@ -1,6 +1,7 @@
 /* The decisions about a whole plan, and its operations; see plan.h. */
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/limits.h"
 #include "base/text.h"
 #include "plan/plan_int.h"
 
@@ -44,11 +45,13 @@ void plan_init(struct plan *p, const struct plan_rules *rules, const struct allo
     ASSERT(!rules->keep_leased || plan__guards(p, PLAN_GUARD_KEEP_LEASED));
     ASSERT(rules->max_deletes.len == 0 || plan__guards(p, PLAN_GUARD_LIMIT));
     map_u64_init(&p->spared, alloc, seed);
+    buf_init(&p->weighed, alloc, (size_t)4 * MAX_REQUEST_BYTES_DEFAULT);
 }
 
 void plan_deinit(struct plan *p)
 {
     map_u64_deinit(&p->spared);
+    buf_deinit(&p->weighed);
 }
 
 /* --- the whole plan --------------------------------------------------------------------------- */

@@ -27,6 +27,7 @@ enum plan_note_kind {
     PLAN_NOTE_MOVED,         /* it gets another lease than it had */
     PLAN_NOTE_UNMOVED,       /* `keep_leased` ignores its lease in the source */
     PLAN_NOTE_SKIPPED,       /* its lease has ended, so it is not written */
+    PLAN_NOTE_TOO_LARGE,     /* a server with default limits rejects it; see plan_weigh() */
     PLAN_NOTE_UNKNOWN_LEASE, /* the caller has found that its put would fail */
     PLAN_NOTE_SIBLING        /* it is deleted, and is to the prefix as /apple is to /app */
 };
@@ -47,6 +48,11 @@ struct plan_grant {
     const Etcdserverpb__AuthRoleGetResponse *role; /* NULL: root */
 };
 
+/* What the limits of a server count in a transaction. */
+struct plan_weight {
+    uint64_t changes, comparisons, bytes;
+};
+
 struct plan {
     struct plan_rules rules;
     /* Set by the caller, before plan_check(): */
@@ -55,8 +61,9 @@ struct plan {
     /* Results: */
     uint64_t puts, deletions;
     struct plan_note notes[PLAN_NOTE_KINDS];
-    int64_t kept_revision; /* the highest among keys that were too new to delete; 0: none */
-    const char *victim;    /* see PLAN_LEASE_WOULD_END */
+    int64_t kept_revision;  /* the highest among keys that were too new to delete; 0: none */
+    const char *victim;     /* see PLAN_LEASE_WOULD_END */
+    struct plan_weight txn; /* of an atomic plan, as far as plan_weigh() has seen it */
     /* private */
     int64_t source_revision; /* the highest modification revision in the source */
     bool has_sibling;        /* the source has a key that is to the prefix as /apple is to /app */
@@ -65,6 +72,7 @@ struct plan {
     bool has_grants;
     const struct plan_grant *grants;
     size_t grant_count;
+    struct buf weighed; /* the last operation that plan_weigh() has encoded */
 };
 
 /* Borrows what `rules` points to, and `alloc`, until plan_deinit(). Allocates nothing.
@@ -168,5 +176,16 @@ struct plan_op plan_key_guard(const struct pb_kv *kv);
 /* Returns the guard of an atomic plan that compares: no key from the prefix up to `end` is newer
  * than the start. */
 struct plan_op plan_prefix_guard(const struct plan *p, struct bytes end);
+
+/* --- the limits of a server ------------------------------------------------------------------- */
+
+/* Checks an operation of a dry run against a server's default limits. One that is too large by
+ * itself gets PLAN_NOTE_TOO_LARGE; those of an atomic plan are added up instead. Errors: E_NOMEM. */
+int plan_weigh(struct plan *p, const struct plan_op *op);
+
+/* These return whether the transaction of an atomic plan exceeds the default of --max-txn-ops, or
+ * that of --max-request-bytes. */
+bool plan_has_too_many_ops(const struct plan *p);
+bool plan_has_too_many_bytes(const struct plan *p);
 
 #endif

@@ -158,7 +158,9 @@ static int send(struct change *c, const struct pb_kv *kv, bool deletes)
         writer_conflict(&c->out, op.key);
         return 0;
     }
-    return c->plan.rules.dry_run ? rehearse(c, op) : writer_add(&c->out, &op);
+    if (!c->plan.rules.dry_run) return writer_add(&c->out, &op);
+    const int rc = plan_weigh(&c->plan, &op);
+    return rc < 0 ? rc : rehearse(c, op);
 }
 
 static int hold_put(struct change *c, const struct pb_kv *kv)
@@ -176,8 +178,9 @@ int change__submit(struct change *c, const struct plan_step *s)
     const struct plan_rules *r = &c->plan.rules;
     const bool deletes = s->action == PLAN_DO_DELETE;
     if (r->dry_run && r->compares) {
+        struct plan_op op;
         list(c, s->stored, deletes ? NULL : &s->kv);
-        return 0;
+        return plan_make_op(&c->plan, &s->kv, deletes, &op) ? plan_weigh(&c->plan, &op) : 0;
     }
     if (!r->holds) return send(c, &s->kv, deletes);
     if (!deletes) return hold_put(c, &s->kv);

@@ -3,6 +3,7 @@
 
 #include "../keys/call.h"
 #include "base/assert.h"
+#include "base/limits.h"
 #include "change_int.h"
 
 /* --- flags ------------------------------------------------------------------------------------ */
@@ -163,6 +164,22 @@ static void warn_of_leases(const struct change *c)
                  p->notes[PLAN_NOTE_SKIPPED].count);
 }
 
+static void warn_of_limits(const struct change *c)
+{
+    const struct plan *p = &c->plan;
+    warn_of(c, PLAN_NOTE_TOO_LARGE,
+            "a server with the default --max-request-bytes of 1.5 MiB rejects it as too large");
+    if (plan_has_too_many_ops(p))
+        cli_warn(&c->out.ctl->err,
+                 "a server with the default --max-txn-ops of %d rejects one transaction of %" PRIu64
+                 " change(s) and %" PRIu64 " comparison(s); omit --atomic, or raise that limit",
+                 MAX_TXN_OPS_DEFAULT, p->txn.changes, p->txn.comparisons);
+    if (plan_has_too_many_bytes(p))
+        cli_warn(&c->out.ctl->err,
+                 "a server with the default --max-request-bytes of 1.5 MiB rejects one transaction "
+                 "of these changes as too large; omit --atomic, or raise that limit");
+}
+
 void change__warn(struct change *c)
 {
     struct cli_out *err = &c->out.ctl->err;
@@ -178,6 +195,7 @@ void change__warn(struct change *c)
         cli_warn(err, "the input repeats a key, so one of its lines may have been applied although "
                       "another is a conflict; give each key once");
     warn_of_leases(c);
+    warn_of_limits(c);
 }
 
 void change__warn_of_rename(struct change *c, const struct pb_kv *line)

@@ -144,7 +144,7 @@ static const struct cli_flag ROWS[] = {
     {"batch", CLI_INT, 0, AT(bulk.batch), "100", "keys per transaction", NULL},
     {"dir", CLI_STRING, 0, AT(dir), NULL, "read the files below this directory", NULL},
     {"dry-run", CLI_BOOL, 0, AT(plan.dry_run), NULL,
-     "check the input and its leases, and list what would change", NULL},
+     "check the input, its leases and its size, and list what would change", NULL},
     {"env", CLI_BOOL, 0, AT(env), NULL, "read the NAME=VALUE lines of a .env file instead of JSON",
      NULL},
     {"env-format", CLI_STRING, 0, AT(env_format), "shell",

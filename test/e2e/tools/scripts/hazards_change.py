@@ -732,6 +732,16 @@ def server_limits_txns(folder, column):
     return ends_at(job.stored if column == "atomic" else job.goal(), job)
 
 
+def dry_run_meets_a_limit(folder, column):
+    """It warns of what the real run then fails at. For the dry runs of import."""
+    wanted = {str(n): "v" for n in range(129)} if column == "atomic" else {"big": "v" * 1_600_000}
+    job = Job(folder, column, wanted, {})
+    done = ends_at({}, job, "--dry-run")
+    expect_in("--max-txn-ops of 128" if column == "atomic" else 'key "d/big": a server', done.stderr)
+    expect(ends_at({}, job).returncode, 1)
+    return done
+
+
 def link_is_slow(folder, column):
     """Calls that share a slow link would all time out, so only two may start before one ends. For
     the commands that write many values."""
@@ -875,5 +885,5 @@ HAZARDS = (no_hazard, dry_run, too_many_deletions, filter_drops_a_line, key_is_u
            conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
            skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,
            equal_key_is_deleted, many_keys_are_equal,
-           response_is_lost, server_limits_txns, link_is_slow, reader_has_left, signal_arrives,
-           on_a_terminal, power_is_lost)
+           response_is_lost, server_limits_txns, dry_run_meets_a_limit, link_is_slow,
+           reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
