@@ -1,4 +1,8 @@
-"""The rows of hazards.py for the commands that change many keys."""
+"""The rows of hazards.py for the commands that change many keys.
+
+They check that each command gives the plan its facts, and obeys it. The plan's own decisions are
+tested in test/unit/plan.
+"""
 import contextlib
 import itertools
 import json
@@ -116,22 +120,6 @@ def own_lock(folder, column):
                                 f'"$@" && {ctl} get "$ETCD_LOCK_KEY" --must-exist', "sh"])
 
 
-def leased_key_is_extra(folder, column):
-    """For the commands that delete keys."""
-    job = Job(folder, column, WANTED, STORED)
-    lease(job, "d/extra", "old")
-    return succeeds(job)
-
-
-def stored_lease(folder, column):
-    """The source has the key without its lease. For the commands that write keys."""
-    job = Job(folder, column, WANTED, STORED)
-    lease(job, "d/changed", "old")
-    done = succeeds(job)
-    expect(job.keys("lease"), {})
-    return done
-
-
 def keep_leased(folder, column):
     """For the commands with that flag that end."""
     job = Job(folder, column, WANTED, STORED)
@@ -140,17 +128,6 @@ def keep_leased(folder, column):
     if column == "once":
         del leases["changed"]  # a copy never has a lease
     expect((job.keys("lease"), done.stdout), (leases, "2\n"))
-    return done
-
-
-def input_moves_a_lease(folder, column):
-    """As above, for the commands whose input has leases."""
-    job = Job(folder, column, {}, {})
-    lease(job, "d/key", "new")
-    job.input.write_text(job.member.ctl("export", "d/"))
-    stored = lease(job, "d/key", "old")
-    done = ends_at({"key": "new"}, job, "--keep-leased")
-    expect(job.keys("lease"), {"key": stored})
     return done
 
 
@@ -164,16 +141,6 @@ def lease_has_ended(folder, column):
     done = ends_at({}, job, *flags)
     expect_in("--no-leases", done.stderr)
     return done
-
-
-def lock_was_released(folder, column):
-    """Its lease lives on. For the commands as above; only those that compare can notice."""
-    job = Job(folder, column, {}, {})
-    lease(job, "d/lock", "v")
-    job.input.write_text(job.member.ctl("export", "d/"))
-    flags = [f"--rev={job.revision()}"] * (column == "back")
-    job.member.ctl("del", "d/lock")
-    return ends_at({"lock": "v"}, job, *flags)
 
 
 def with_two_locks(folder, column):
@@ -217,11 +184,6 @@ def locks_become_permanent(folder, column):
     return warns_of_two(done)
 
 
-def locks_get_a_new_lease(folder, column):
-    """For the command with --ttl."""
-    return warns_of_two(succeeds(with_two_locks(folder, column), "--ttl=1h"))
-
-
 def locks_arrive_later(folder, column):
     """For the mirror that keeps running. It warns only of the first."""
     job = Job(folder, column, {}, {})
@@ -260,15 +222,6 @@ def renamed_lease(folder, column):
     expect_in("--no-leases", done.stderr)
     expect(succeeds(job, "--no-leases").returncode, 0)
     job.member.ctl("lease", "keep-alive", "--once", held, "--user=app:secret")
-    return done
-
-
-def renamed_lease_is_safe(folder, column):
-    """As above, but another role of the holder permits the new name."""
-    job, held = copy_of_a_lock(folder, column, "readwrite p/lock", "write c --from-key")
-    expect(job.run("--dry-run").returncode, 0)
-    done = succeeds(job)
-    expect(job.keys("lease"), {"lock": held})
     return done
 
 
@@ -471,14 +424,6 @@ def keys_are_renamed(folder, column):
     return ends_at(STORED, job, "--if-unchanged")
 
 
-def new_name_is_taken(folder, column):
-    """As above, where an older key has the new name."""
-    job = Job(folder, column, {}, {"new": "other"})
-    job.member.ctl("put", "d/old", "value")
-    job.input.write_text(job.member.ctl("export", "d/old").replace("d/old", "d/new"))
-    return ends_at({"new": "other", "old": "value"}, job, "--if-unchanged")
-
-
 def renames_form_a_chain(folder, column):
     """Each key gets the name of the next, and the last one cannot be created. For the commands as
     above."""
@@ -516,68 +461,6 @@ def last_name_is_written(folder, column):
     return keeps_old_values(expected, job, endpoint=relay.endpoint)
 
 
-def edit_between_renames(folder, column):
-    """Its revision is between those of two renamed lines. For the commands as above."""
-    job = Job(folder, column, {}, {"a1": "old"})
-    job.member.ctl("put", "d/b", "off")
-    job.member.ctl("put", "d/c1", "old")
-    job.input.write_text(job.member.ctl("export", "d/").replace('1",', '2",').replace("off", "on"))
-    return ends_at({"a1": "old", "b": "off" if column == "atomic" else "on", "c1": "old"}, job,
-                   "--if-unchanged")
-
-
-def edits_look_like_chain(folder, column):
-    """Consecutive numbers are raised, and one has a conflict. For the commands as above."""
-    job = Job(folder, column, {}, {f"{n:02}": str(n) for n in range(50)})
-    job.input.write_text(re.sub(r'(?<="value":")\d+', lambda number: str(int(number[0]) + 1),
-                                job.member.ctl("export", "d/")))
-    job.member.ctl("put", "d/00", "theirs")
-    raised = {name: str(int(name) + (column != "atomic")) for name in job.stored}
-    done = ends_at({**raised, "00": "theirs"}, job, "--if-unchanged")
-    expect(re.findall("conflict: (.*)", done.stderr), ["d/00"])
-    return done
-
-
-def edit_was_made_before(folder, column):
-    """Another job has made the same edit from the same export. For the commands as above."""
-    job = Job(folder, column, {}, {"a": "old", "b": "old"})
-    job.input.write_text(job.member.ctl("export", "d/").replace("old", "new"))
-    edited = {"a": "new", "b": "new"}
-    expect(ends_at(edited, job, "--if-unchanged").returncode, 0)
-    done = ends_at(edited, job, "--if-unchanged")
-    expect(re.findall("conflict: (.*)", done.stderr), ["d/a", "d/b"])
-    return done
-
-
-def new_name_is_updated(folder, column):
-    """A line gets the name of a key that was created with it, and that another client then writes.
-    For the commands as above."""
-    job = Job(folder, column, {}, {"new": "other", "old": "first"})
-    job.member.ctl("put", "d/old", "value")
-    job.input.write_text(job.member.ctl("export", "d/old").replace("d/old", "d/new"))
-    job.member.ctl("put", "d/new", "theirs")
-    return ends_at({"new": "theirs", "old": "value"}, job, "--if-unchanged")
-
-
-def lines_differ_in_age(folder, column, compacts=False):
-    """The input joins two reads, and a key changed between them. That is not a rename. For the
-    commands as above."""
-    job = Job(folder, column, {}, {"edited": "old", "theirs": "old"})
-    first = job.member.ctl("export", "d/").replace("old", "new")
-    job.member.ctl("import", input=lines_of({"theirs": "v", "later": "v"}))
-    job.input.write_text(first + job.member.ctl("export", "d/later"))
-    if compacts:
-        job.member.ctl("compaction", str(job.revision()))
-    return ends_at({"edited": "old" if column == "atomic" else "new", "theirs": "v", "later": "v"},
-                   job, "--if-unchanged")
-
-
-def old_line_is_compacted(folder, column):
-    """As above, but the older line's revision cannot be read, which proves nothing. For the
-    commands with --sync."""
-    return lines_differ_in_age(folder, column, compacts=True)
-
-
 def key_is_repeated(folder, column):
     """For the commands with --if-unchanged. Those that stream apply its first line, and warn."""
     job = Job(folder, column, {}, {"key": "old"})
@@ -596,15 +479,8 @@ def after_their_deletion(folder, column):
     return job
 
 
-def key_was_deleted(folder, column):
-    """That is no rename, so it concerns only its key. For the commands as above."""
-    expected = {"edited": "old" if column == "atomic" else "new",
-                **({} if column == "sync" else {"removed": "old"})}
-    return ends_at(expected, after_their_deletion(folder, column), "--if-unchanged")
-
-
 def deletion_is_compacted(folder, column):
-    """As above, but nothing tells it from a rename any more. For the commands with --sync."""
+    """Nothing tells that deletion from a rename any more. For the commands with --sync."""
     job = after_their_deletion(folder, column)
     job.member.ctl("compaction", str(job.revision()))
     return ends_at({"edited": "old" if column == "atomic" else "new", "removed": "old"}, job,
@@ -870,20 +746,15 @@ def power_is_lost(folder, column):
 
 
 HAZARDS = (no_hazard, dry_run, too_many_deletions, filter_drops_a_line, key_is_unmapped,
-           directory_is_a_clone, long_key_is_cut, file_is_cut_at_a_page, own_lock,
-           leased_key_is_extra, stored_lease,
-           keep_leased, input_moves_a_lease, lease_has_ended, lock_was_released, lease_is_unknown,
-           locks_become_permanent, locks_get_a_new_lease, locks_arrive_later, renamed_lease,
-           renamed_lease_is_safe, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,
-           source_lost_its_data, producer_has_failed,
-           producer_was_killed, escaped_input_is_cut, long_value_is_cut, env_value_is_cut,
-           whole_value_looks_cut, whole_env_looks_cut, env_flag_is_missing, last_newline_is_absent,
-           first_key_has_a_bom, keys_are_renamed, new_name_is_taken, renames_form_a_chain,
-           last_name_is_written, edit_between_renames, edits_look_like_chain,
-           edit_was_made_before, new_name_is_updated, lines_differ_in_age,
-           old_line_is_compacted, key_is_repeated, key_was_deleted, deletion_is_compacted,
+           directory_is_a_clone, long_key_is_cut, file_is_cut_at_a_page, own_lock, keep_leased,
+           lease_has_ended, lease_is_unknown, locks_become_permanent, locks_arrive_later,
+           renamed_lease, renamed_lease_no_auth, roles_are_unreadable, source_is_empty,
+           source_lost_its_data, producer_has_failed, producer_was_killed, escaped_input_is_cut,
+           long_value_is_cut, env_value_is_cut, whole_value_looks_cut, whole_env_looks_cut,
+           env_flag_is_missing, last_newline_is_absent, first_key_has_a_bom, keys_are_renamed,
+           renames_form_a_chain, last_name_is_written, key_is_repeated, deletion_is_compacted,
            conflict_is_unreadable, failure_in_a_file, failure_in_a_pipe, skip_in_a_pipe,
            skip_over_a_failure, skip_past_the_end, extra_key_is_written, new_name_is_written,
-           equal_key_is_deleted, many_keys_are_equal,
-           response_is_lost, server_limits_txns, dry_run_meets_a_limit, link_is_slow,
-           reader_has_left, signal_arrives, on_a_terminal, power_is_lost)
+           equal_key_is_deleted, many_keys_are_equal, response_is_lost, server_limits_txns,
+           dry_run_meets_a_limit, link_is_slow, reader_has_left, signal_arrives, on_a_terminal,
+           power_is_lost)
