@@ -1,4 +1,4 @@
-/* The check for a forgotten --force-new-cluster. */
+/* The check for a forgotten --force-new-cluster. The simulator covers the rest of a forced start. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,6 +11,8 @@
 #include "simdisk.h"
 #include "storage/force.h"
 #include "test_heap.h"
+
+enum { THIRD = 2, ADDED = 3 };
 
 static struct test_heap heap;
 static struct simdisk *disk;
@@ -28,9 +30,9 @@ static int begin(void **state)
     own_id = 1;
     other_id = member_id(&url, 1, bytes_str("right"), -1);
     token = "wrong";
-    const struct member founders[] = {{.id = own_id},
-                                      {.id = other_id, .peer_urls = &url, .peer_url_count = 1}};
-    const struct membership_content content = {.members = founders, .member_count = 2};
+    const struct member founders[] = {
+        {.id = own_id}, {.id = other_id, .peer_urls = &url, .peer_url_count = 1}, {.id = THIRD}};
+    const struct membership_content content = {.members = founders, .member_count = 3};
     test_heap_init(&heap);
     disk = simdisk_new();
     simdisk_put_file(disk, "d/member/wal/0.wal", BYTES_EMPTY); /* makes the directories */
@@ -91,6 +93,7 @@ static void without_a_record_the_stored_members_must_be_the_founders(void **stat
 static struct raft_entry change(raft_term term, struct pb_conf_change cc)
 {
     const struct raft_entry e = {.term = term,
+                                 .index = 1,
                                  .type = RAFT_ENTRY_CONF_CHANGE,
                                  .data = rcbuf_new(&heap.alloc, pb_conf_change_size(&cc))};
     (void)pb_conf_change_write(&cc, e.data->data);
@@ -118,6 +121,35 @@ static void a_founder_that_the_wal_removes_does_not_count(void **state)
     rcbuf_unref(e.data);
 }
 
+/* The WAL removes the third founder, and then has `next`. */
+static int check_after_a_removal(raft_index commit, struct pb_conf_change next)
+{
+    struct raft_entry log[] = {
+        change(2, (struct pb_conf_change){.type = PB_REMOVE_NODE, .node_id = THIRD}),
+        change(2, next)};
+    log[1].index = 2;
+    on_disk.entries = log;
+    on_disk.entry_count = 2;
+    on_disk.hard_state.commit = commit;
+    note(true);
+    const int rc = check();
+    rcbuf_unref(log[0].data);
+    rcbuf_unref(log[1].data);
+    return rc;
+}
+
+static void only_two_other_voters_refuse_a_repeated_force(void **state)
+{
+    const struct pb_conf_change learner = {.type = PB_ADD_LEARNER_NODE, .node_id = ADDED};
+    const struct pb_conf_change voter = {.type = PB_ADD_NODE, .node_id = ADDED};
+    const struct pb_conf_change known = {.type = PB_ADD_NODE, .node_id = other_id};
+    assert_int_equal(check_after_a_removal(0, learner), E_EXIST);
+    assert_int_equal(check_after_a_removal(1, learner), 0);
+    assert_int_equal(check_after_a_removal(2, known), 0);
+    assert_int_equal(check_after_a_removal(1, voter), E_EXIST);
+    assert_int_equal(check_after_a_removal(2, voter), E_EXIST);
+}
+
 static void without_a_record_an_addition_in_the_wal_counts_too(void **state)
 {
     struct raft_entry e =
@@ -135,6 +167,7 @@ static void without_a_record_an_addition_in_the_wal_counts_too(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        CASE(only_two_other_voters_refuse_a_repeated_force),
         CASE(only_the_last_start_counts),
         CASE(an_interrupted_forced_start_can_be_repeated),
         CASE(without_a_record_the_stored_members_must_be_the_founders),
