@@ -187,6 +187,7 @@ def force_new_cluster(folder):
     survivor = cluster.followers()[0]
     put_many(survivor, SNAPSHOT_LAG // 2)
     before = survivor.status()["header"]  # with a last write whose commit is not in the WAL yet
+    keys = survivor.ctl("export").splitlines()[1:]
     for member in [m for m in cluster.members if m.running]:
         member.kill()
     cluster.members = [survivor]
@@ -194,8 +195,10 @@ def force_new_cluster(folder):
     survivor.start()
     expect(len(survivor.ctl("member", "list").splitlines()), 1)
     after = survivor.status()["header"]
-    for field in ("cluster_id", "member_id", "revision"):
+    for field in ("cluster_id", "member_id"):
         expect(after[field], before[field], field)
+    expect(survivor.ctl("export").splitlines()[1:], keys)
+    expect(after["revision"] > 10**13, True, "the revision is raised")
     cluster.add().start()
     cluster[1].insist("put", "grown", "again")
     cluster.expect_equal_hashes()

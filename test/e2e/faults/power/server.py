@@ -132,9 +132,10 @@ def a_second_loss_during_the_recovery(folder, kind):
 def a_snapshot_from_the_leader(folder, kind):
     """The others know more than the follower's images, so each of those is started alone."""
     def check(position):
-        revision, keys = content(follower.start())
-        assert revision >= (served if position >= end else first), f"it has revision {revision}"
-        assert keys == history.at(revision), f"keys are wrong at revision {revision}"
+        keys = content(follower.start())[1]  # its revision is raised
+        owed = served if position >= end else first
+        assert keys in map(history.at, range(owed, history.revision + 1)), \
+            f"the keys are not those of revision {owed}, or of a later one"
     with Volume(folder, P10, formatted(kind, MEGABYTES), record=True) as volume:
         cluster, history = Cluster(folder, *FLAGS), History()
         leader, follower = cluster[0], cluster[2]
