@@ -1,5 +1,8 @@
 /* Maintenance.Snapshot: the store as a bbolt file, as a stream, with its SHA-256 at the end.
  *
+ * While the cluster is known to have a leader, a linearizable read comes first, so that the file has
+ * every acknowledged write. Without one, a recovery needs the member's copy as it is.
+ *
  * What was applied is committed first; then one read transaction is the state that is sent, however long that takes. The
  * file is planned and made piece by piece on a worker (bbolt/bbolt_write.h), each piece a job of its own, so that other jobs
  * have their turn; the io thread only cuts a piece into messages and hands them out as the client reads. While a piece
@@ -269,10 +272,9 @@ static void committed(struct rpc_call *c)
     }
 }
 
-void rpc__snapshot(struct rpc_call *c, struct bytes msg)
+static void begin(struct rpc_call *c)
 {
     const struct rpc_member *m = c->t->member;
-    if (rpc__unpack(c, &etcdserverpb__snapshot_request__descriptor, msg) == NULL) return;
     struct snapshot *s = grpc_pool_get(c->t->pool, sizeof *s);
     if (s == NULL) {
         rpc__fail(c, E_NOMEM);
@@ -287,5 +289,52 @@ void rpc__snapshot(struct rpc_call *c, struct bytes msg)
         rpc__ask(c, RPC_ASK_COMMIT, NULL, 0, committed);
     } else {
         rpc__fail(c, E_TOO_MANY_REQUESTS);
+    }
+}
+
+/* A backup is the only way to save files that are gone, so that member always gives its copy. */
+static bool may_lack_writes(const struct node_status *node)
+{
+    if (node == NULL || node_reads_alone(node)) return false;
+    if (health_has_reason(health_condition(&node->health), HEALTH_FILES_GONE)) return false;
+    const struct health_isolation i = health_isolation(&node->health);
+    if (i.led_elsewhere) return true;
+    /* A member that has stepped aside can make no read. A learner never forgets a silent leader. */
+    return !health_condition(&node->health).refuses && atomic_load(&node->lead) != 0 &&
+           (!i.isolated || i.slow);
+}
+
+static void catch_up(struct rpc_call *c);
+
+static void caught_up(struct rpc_call *c)
+{
+    const int rc = c->job.wait.rc;
+    if (rc == 0 || !may_lack_writes(c->t->member->node)) {
+        begin(c);
+    } else if (rc == E_LEADER_CHANGED) {
+        catch_up(c);
+    } else if (rc == E_TIMEOUT) {
+        rpc__fail_text(c, GRPC_UNAVAILABLE,
+                       "etcdserver: this member cannot catch up with the leader, so its snapshot "
+                       "would lack writes; use another endpoint");
+    } else {
+        rpc__fail(c, rc);
+    }
+}
+
+static void catch_up(struct rpc_call *c)
+{
+    const struct rpc_member *m = c->t->member;
+    rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), caught_up);
+    c->job.wait.waiter.punctual = true;
+}
+
+void rpc__snapshot(struct rpc_call *c, struct bytes msg)
+{
+    if (rpc__unpack(c, &etcdserverpb__snapshot_request__descriptor, msg) == NULL) return;
+    if (may_lack_writes(c->t->member->node)) {
+        catch_up(c);
+    } else {
+        begin(c);
     }
 }
