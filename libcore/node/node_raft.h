@@ -15,6 +15,7 @@
 #include "node/node_terms.h"
 #include "node/node_transfer.h"
 
+struct membership;
 struct node_raft;
 
 struct node_raft_opts {
@@ -36,6 +37,10 @@ struct node_raft_opts {
     struct node_status *status; /* borrowed for life; both halves write it */
     const struct alloc *alloc;  /* usable from any thread */
     const struct log *log;
+    /* For --strict-reconfig-check: gives a reference of the members as they were last applied, no
+     * later than the raft half learns of that. NULL: a leader appends any change of members. */
+    struct membership *(*members)(void *arg);
+    void *members_arg;
     bool stand_in; /* an empty store stands in for a damaged one, until the repair */
     const char *wal_path, *store_path; /* for log lines; borrowed for life; may be NULL */
 };

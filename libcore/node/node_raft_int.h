@@ -36,6 +36,7 @@ struct node__waiting {
     /* Not 0: the request is dropped in any other term, and is forwarded only if it is a repeat. */
     raft_term term;
     int64_t start_ns;
+    raft_index commit; /* of a change of members: the commit index when it arrived */
 };
 
 /* The members that take marked proposals. */

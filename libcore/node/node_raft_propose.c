@@ -1,5 +1,6 @@
 /* Proposals that raft has not taken yet: of clients, of the member itself, and of other members. */
 #include "node/node_raft_int.h"
+#include "node/node_reconfig.h"
 
 /* What a WAL record holds, less the frame around the entry. */
 enum { FORWARDED_ENTRY_BYTES_MAX = WAL_RECORD_BYTES_MAX - 1024 };
@@ -16,6 +17,11 @@ static int enqueue(struct node_raft *n, struct node__waiting w)
     n->waiting = v;
     if (rc < 0) return rc;
     w.start_ns = n->real_ns;
+    if (w.type != RAFT_ENTRY_NORMAL) {
+        struct raft_status st;
+        raft_status(n->core, &st);
+        w.commit = st.hard_state.commit;
+    }
     n->waiting[n->waiting_at.end++] = w;
     n->waiting_bytes += rcbuf_bytes(w.data).len;
     (void)rcbuf_ref(w.data);
@@ -217,16 +223,51 @@ static void hand_on(struct node_raft *n, const struct raft_status *st, bool mark
     node__drop_first(&n->waiting_at);
 }
 
+static int recount(const struct node_raft *n, const struct node__waiting *w)
+{
+    if (w->type == RAFT_ENTRY_NORMAL) return 0;
+    struct membership *members = n->opts.members(n->opts.members_arg);
+    const int rc = node_recount(members, rcbuf_bytes(w->data));
+    membership_unref(members);
+    return rc;
+}
+
+/* Two changes that are safe one by one can together cost the quorum, and only the leader sees both.
+ * Drops those that fail the count; a forwarded one then times out. Returns true if one must wait
+ * instead, because its proposer may have applied more than this leader, such as a member's start. */
+static bool refuse_unsafe_changes(struct node_raft *n, const struct raft_status *st)
+{
+    size_t kept = n->waiting_at.head;
+    bool waits = false;
+    if (st->state != RAFT_LEADER || n->opts.members == NULL) return false;
+    for (size_t i = n->waiting_at.head; i < n->waiting_at.end; i++) {
+        const struct node__waiting *w = &n->waiting[i];
+        const int error = recount(n, w);
+        if (error == 0 || st->applied < w->commit) {
+            waits |= error != 0;
+            n->waiting[kept++] = *w;
+            continue;
+        }
+        LOG(n->opts.log, LOG_WARN, "rejected a membership change",
+            LOGF_STR("error", err_text(error)), LOGF_STR("remedy", "make one change at a time"));
+        node__out_error(n, w->waiter, error);
+        release(n, w);
+    }
+    n->waiting_at.end = kept;
+    return waits;
+}
+
 /* A follower may confirm a change of members before the leader has applied it, and raft would drop
  * its client's next one. Moves such changes behind the other items, and returns their number.
  * Raft does drop one that a client of the leader had checked before the last was in force. */
 static size_t defer_conf_changes(struct node_raft *n, const struct raft_status *st)
 {
+    const bool uncounted = refuse_unsafe_changes(n, st);
     size_t others_end = n->waiting_at.head;
-    if (!raft_applies_conf(n->core)) return 0;
+    if (!uncounted && !raft_applies_conf(n->core)) return 0;
     for (size_t i = others_end; i < n->waiting_at.end; i++) {
         const struct node__waiting w = n->waiting[i];
-        const bool outdated = w.waiter != NULL && n->switched_index <= st->applied;
+        const bool outdated = !uncounted && w.waiter != NULL && n->switched_index <= st->applied;
         if (w.type != RAFT_ENTRY_NORMAL && !outdated) continue;
         n->waiting[i] = n->waiting[others_end];
         n->waiting[others_end++] = w;

@@ -3,6 +3,7 @@
 
 #include "health/condition.h"
 #include "node/node_int.h"
+#include "pb/raftpb.h"
 
 static bool votes(const struct node_reach *r, uint64_t id)
 {
@@ -66,4 +67,16 @@ int node_may_promote(const struct node_reach *r, uint64_t id)
     if (rc < 0 || r->connected_ns(r->arg, id) >= 0) return rc;
     const size_t voters = membership_voter_count(r->members);
     return node_reaches_quorum(r, 0, voters + 1) ? 0 : E_LEARNER_NOT_READY;
+}
+
+/* A change that does not fit the list passes, so that apply gives its proposer the exact error. */
+int node_recount(const struct membership *members, struct bytes conf_change)
+{
+    struct pb_conf_change cc;
+    if (pb_conf_change_decode(conf_change, &cc) < 0) return 0;
+    const struct member *m = membership_find(members, cc.node_id);
+    if (cc.type == PB_REMOVE_NODE) return m != NULL ? membership_may_remove(members, m->id) : 0;
+    if (cc.type != PB_ADD_NODE || membership_is_removed(members, cc.node_id)) return 0;
+    if (m == NULL) return membership_may_add_voter(members);
+    return m->is_learner ? membership_may_promote(members) : 0;
 }

@@ -31,4 +31,8 @@ int node_may_remove(const struct node_reach *r, uint64_t id);
  * is not connected, and the new majority would need it. */
 int node_may_promote(const struct node_reach *r, uint64_t id);
 
+/* Repeats the count of started voters for a marshalled ConfChange, which its proposer may have
+ * checked before another change took effect. Errors: E_MEMBER_NOT_ENOUGH_STARTED. */
+int node_recount(const struct membership *members, struct bytes conf_change);
+
 #endif

@@ -45,6 +45,12 @@ static uint32_t appends_max(const struct config *c)
     return 0;
 }
 
+static struct membership *applied_members(void *arg)
+{
+    struct server *s = arg;
+    return s->face.member.members(s);
+}
+
 static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
 {
     const struct config *c = s->config;
@@ -61,6 +67,8 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .floor_by_size = c->origin[CONFIG_snapshot_catchup_entries] == CONFIG_FROM_DEFAULT,
                  .appends_max = appends_max(c),
                  .memory_limit = c->memory_limit,
+                 .members = c->strict_reconfig_check ? applied_members : NULL,
+                 .members_arg = s,
                  .ids = &s->ids,
                  .status = &s->status,
                  .alloc = s->alloc,
