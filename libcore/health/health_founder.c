@@ -2,8 +2,8 @@
  *
  * A cluster that was grown from one member keeps the IDs of that founding. If its first member
  * starts on an empty directory, that member founds a second cluster with the same IDs, and knows no
- * peer to ask. Only the requests of the old peers reveal the mistake
- * (doc/decisions/divergence.md). */
+ * peer to ask. Any other member that names only itself founds one with other IDs. Only the requests
+ * of the old peers reveal the mistake (doc/decisions/divergence.md). */
 #include "health/health_int.h"
 #include "pb/raftpb.h"
 
@@ -48,6 +48,7 @@ void health__founder_start(struct health *h, const struct health_lineage_start *
     if (!health__is_alone(h)) return;
     const uint64_t age_ms = (uint64_t)(start->wall_ms - founded_ms);
     f->age = age_ms > UINT32_MAX ? UINT32_MAX : age_ms * 1000000 / (uint64_t)h->opts.tick_ns;
+    f->has_own_url = start->listens;
     if (start->listens && health_founds_alone(h)) f->listens = LISTEN_TICKS;
 }
 
@@ -74,6 +75,12 @@ bool health__founder_heeds_calls(const struct health *h)
     const struct health_facts if_called = {
         .alone = true, .listens = listens(h), .unwritten = health__is_unwritten(h), .called = true};
     return !health_permits(health_judge(&if_called), HEALTH_MAY_SERVE);
+}
+
+bool health__founder_heeds_other_clusters(const struct health *h)
+{
+    return health__is_alone(h) && h->lineage.founder.has_own_url &&
+           !health_holding(&h->opts.status->lineage.holding).written;
 }
 
 bool health__founder_is_claimed(const struct health *h, const struct health_contact *contact)

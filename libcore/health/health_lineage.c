@@ -282,7 +282,7 @@ static bool founds_beside(const struct health *h, const struct health_contact *u
 
 static enum health_cause sides_with(const struct health *h, const struct health_contact *other)
 {
-    if (other->id == 0) return HEALTH_NO_CAUSE;
+    if (other->id == 0 || other->other_cluster != 0) return HEALTH_NO_CAUSE;
     if (other->claims) return HEALTH_CLAIMED;
     if (lineage_is_empty(h) && other->holding.written) return HEALTH_OWN_IS_EMPTY;
     return own_holding(h).written && is_empty(other->holding) ? HEALTH_OTHER_IS_EMPTY
@@ -297,6 +297,7 @@ static bool is_strange(const struct health *h, const struct health_contact *unli
 
 static bool stays_strange(const struct health *h)
 {
+    if (h->lineage.stranger.other_cluster != 0) return health__founder_heeds_other_clusters(h);
     return health__is_alone(h) || is_strange(h, &h->lineage.stranger);
 }
 
@@ -340,6 +341,16 @@ static void hear_stranger(struct health *h, const struct health_contact *contact
     if (!claims && contact->holding.revision < l->stranger.holding.revision) return;
     l->stranger = *contact;
     l->stranger.claims = claims;
+    l->stranger_ns = h->seen.now_ns;
+}
+
+/* Such a call proves less than one with this cluster's ID, and never replaces that. */
+static void hear_other_cluster(struct health *h, const struct health_contact *contact)
+{
+    struct health__lineage *l = &h->lineage;
+    if (!health__founder_heeds_other_clusters(h)) return;
+    if (l->stranger.id != 0 && l->stranger.other_cluster == 0) return;
+    l->stranger = *contact;
     l->stranger_ns = h->seen.now_ns;
 }
 
@@ -419,7 +430,9 @@ void health__lineage_facts(const struct health *h, struct health_facts *f)
 void health_hear_contact(struct health *h, const struct health_contact *contact)
 {
     struct health__reporter *r = health__reporter_of(h, contact->id);
-    if (r != NULL) {
+    if (contact->other_cluster != 0) {
+        hear_other_cluster(h, contact);
+    } else if (r != NULL) {
         r->witness.lineage = contact->lineage;
         r->witness.holding = contact->holding;
         r->witness.heard_ns = h->seen.now_ns;
@@ -428,7 +441,7 @@ void health_hear_contact(struct health *h, const struct health_contact *contact)
     } else {
         hear_stranger(h, contact);
     }
-    health__blank_contact(h, contact);
+    if (contact->other_cluster == 0) health__blank_contact(h, contact);
     mark_foreign(h);
     health__judge(h, h->lineage.verdict.mark); /* now, before a write changes the facts */
 }

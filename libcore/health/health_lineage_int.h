@@ -24,10 +24,11 @@ struct health__witness {
     struct mvcc_digest digest;
 };
 
-/* Used while the member has been alone since it was founded empty. Both fields count ticks. */
+/* Used while the member has been alone since it was founded empty. The numbers count ticks. */
 struct health__founder {
     uint64_t age;
     uint32_t listens; /* left until the member may campaign */
+    bool has_own_url; /* its peer URL is not the default, which any cluster may list */
 };
 
 /* A blank member's question to one peer: has this member's ID run before? */
@@ -148,6 +149,8 @@ void health__founder_committed(struct health *h, const struct raft_entry *entrie
 bool health__is_alone(const struct health *h);
 /* Returns true if the member is alone, and any request of a peer would make it stop serving. */
 bool health__founder_heeds_calls(const struct health *h);
+/* Returns true if a call from a cluster with another ID counts. */
+bool health__founder_heeds_other_clusters(const struct health *h);
 /* Returns true if the unlisted contact leads a cluster that lists this member. */
 bool health__founder_is_claimed(const struct health *h, const struct health_contact *contact);
 /* Fills in the facts about a sole founder. */

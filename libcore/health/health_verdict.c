@@ -32,8 +32,11 @@ static void log_verdict(const struct health *h, bool news)
     size_t count = 0;
     fields[count++] = LOGF_STR("verdict", l->verdict.name);
     if (incomplete) fields[count++] = LOGF_STR("waits-for", awaited.text);
-    if (l->other.id != 0) {
-        fields[count++] = LOGF_HEX("remote-peer-id", l->other.id);
+    if (l->other.id != 0) fields[count++] = LOGF_HEX("remote-peer-id", l->other.id);
+    if (l->other.urls[0] != '\0') fields[count++] = LOGF_STR("remote-peer-urls", l->other.urls);
+    if (l->other.other_cluster != 0) {
+        fields[count++] = LOGF_HEX("remote-peer-cluster-id", l->other.other_cluster);
+    } else if (l->other.id != 0) {
         fields[count++] = LOGF_HEX("remote-peer-history-id", health_lineage_id(l->other.lineage));
         fields[count++] = LOGF_STR("remote-peer-data", others.text);
     }

@@ -51,7 +51,7 @@ struct health_facts {
     bool heard_of_data;      /* this member is blank, and a peer that is not foreign has data */
     bool awaits_founders;    /* it is blank, and a founder has yet to show that none has run */
     bool added_has_data;     /* an unlisted peer has data; no founder or leader was heard */
-    bool called;             /* an unlisted peer with this cluster ID has sent a request */
+    bool called;             /* an unlisted peer has sent a raft request for this member */
     bool claimed;            /* that request was a leader's heartbeat for this member */
     bool claimed_by_own;     /* that leader has this member's lineage */
     bool in_majority;        /* most voters of the replayed log have this member's lineage */

@@ -50,12 +50,16 @@ struct peer_lineage {
     uint64_t revision, keys, written; /* likewise */
 };
 
-/* The other side of a raft request or of its refusal. It has this member's cluster ID. */
+/* The other side of a raft request or of its refusal. */
 struct peer_contact {
     raft_id id;
     struct peer_lineage lineage;
     bool removed; /* by peer_remove() */
     bool claims;  /* `id` is not a peer, but has sent a heartbeat addressed to this member */
+    /* Not 0: the sender has this other cluster ID, and has addressed one of the advertised URLs.
+     * Its request is refused in any case, and only `id` and `urls` are set. */
+    uint64_t other_cluster;
+    struct bytes urls; /* as the sender of a request names them; borrowed for the call */
 };
 
 struct peer_handler {

@@ -1,9 +1,11 @@
 /* The routes under /raft, with upstream's checks in upstream's order. A small request is refused
  * after its body, so that the connection stays usable; a large one as early as possible. */
 #include <stdio.h>
+#include <strings.h>
 
 #include "base/text.h"
 #include "base/upstream.h"
+#include "base/url.h"
 #include "http1/browser.h"
 #include "peer/server_int.h"
 
@@ -137,13 +139,44 @@ static bool is_own_heartbeat(const struct peer_conn *c)
     return own;
 }
 
+static struct peer_contact sender_of(const struct peer_conn *c)
+{
+    struct peer_contact from = {.urls = http1_request_get(c->req, "X-PeerURLs")};
+    (void)text_parse_uint(http1_request_get(c->req, "X-Server-From"), 16, &from.id, NULL);
+    return from;
+}
+
+static bool is_advertised(const struct peer_transport *t, struct bytes host)
+{
+    for (const char *at = (const char *)t->urls.data; at != NULL && *at != '\0';) {
+        const size_t len = strcspn(at, ",");
+        struct url u;
+        if (url_parse(&u, bytes_of(at, len), NULL) == 0 && host.len > 0 &&
+            u.authority.len == host.len &&
+            strncasecmp((const char *)u.authority.data, (const char *)host.data, host.len) == 0)
+            return true;
+        at += len + (at[len] == ',');
+    }
+    return false;
+}
+
+/* A cluster that lists this member's URL may be the one whose data the member has lost. */
+static void report_other_cluster(struct peer_conn *c)
+{
+    struct peer_contact from = sender_of(c);
+    (void)text_parse_uint(http1_request_get(c->req, "X-Etcd-Cluster-ID"), 16, &from.other_cluster,
+                          NULL);
+    if (from.id != 0 && from.other_cluster != 0 &&
+        is_advertised(c->t, http1_request_get(c->req, "Host")))
+        (void)peer__admits(c->t, &from);
+}
+
 /* The owner logs a refusal. */
 static bool shares_lineage(struct peer_conn *c)
 {
-    struct peer_contact from = {
-        .lineage = peer__lineage_parse(http1_request_get(c->req, PEER_LINEAGE_HEADER),
-                                       http1_request_get(c->req, PEER_DATA_HEADER))};
-    (void)text_parse_uint(http1_request_get(c->req, "X-Server-From"), 16, &from.id, NULL);
+    struct peer_contact from = sender_of(c);
+    from.lineage = peer__lineage_parse(http1_request_get(c->req, PEER_LINEAGE_HEADER),
+                                       http1_request_get(c->req, PEER_DATA_HEADER));
     const struct peer_member *m = peer__member_find(c->t, from.id);
     from.removed = m != NULL && m->role == PEER_ROLE_REMOVED;
     from.claims = from.id != 0 && (m == NULL || m->role != PEER_ROLE_PEER) && is_own_heartbeat(c);
@@ -171,6 +204,7 @@ static bool admit(struct peer_conn *c)
     } else if (!bytes_eq(http1_request_get(c->req, "X-Etcd-Cluster-ID"),
                          bytes_str(c->t->cluster_text))) {
         log_mismatch(c, "request cluster ID mismatch", "X-Etcd-Cluster-ID");
+        report_other_cluster(c);
         peer__respond(c, 412, "cluster ID mismatch");
     } else if (!shares_lineage(c)) {
         peer__respond(c, 412, "history mismatch");

@@ -148,12 +148,15 @@ static bool admits(void *arg, const struct peer_contact *from)
 {
     struct server *s = arg;
     const struct peer_lineage *h = &from->lineage;
-    const struct health_contact contact = {
-        .id = from->id,
-        .lineage = {h->origin, h->branch},
-        .holding = {(int64_t)h->revision, h->keys, h->written != 0},
-        .removed = from->removed,
-        .claims = from->claims};
+    struct health_contact contact = {.id = from->id,
+                                     .lineage = {h->origin, h->branch},
+                                     .holding = {(int64_t)h->revision, h->keys, h->written != 0},
+                                     .removed = from->removed,
+                                     .claims = from->claims,
+                                     .other_cluster = from->other_cluster};
+    if (from->urls.len > 0)
+        (void)snprintf(contact.urls, sizeof contact.urls, "%.*s", (int)from->urls.len,
+                       (const char *)from->urls.data);
     const bool admitted = node_admits(&s->status, &contact);
     if (!admitted || health_heeds(&s->status.health, &contact))
         post_event(s, (struct peer_event){.contact = contact}, step_contact);

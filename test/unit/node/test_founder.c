@@ -88,6 +88,20 @@ static void only_the_founding_start_listens(void **state)
     assert_true(leads());
 }
 
+static void another_cluster_stops_it_only_while_it_is_empty(void **state)
+{
+    const struct health_contact caller = {.id = 8, .other_cluster = 3};
+    node_raft_contact(w->raft, &caller);
+    assert_int_equal(atomic_load(&w->status.health.lineage.cause), HEALTH_CALLED);
+    restart((struct health_lineage_start){.listens = false}); /* the default peer URL */
+    node_raft_contact(w->raft, &caller);
+    assert_int_equal(atomic_load(&w->status.health.lineage.cause), HEALTH_NO_CAUSE);
+    write_a_key();
+    restart((struct health_lineage_start){.listens = true});
+    node_raft_contact(w->raft, &caller);
+    assert_int_equal(atomic_load(&w->status.health.lineage.cause), HEALTH_NO_CAUSE);
+}
+
 /* Upstream's members tell neither a lineage nor their data. */
 static void a_follower_stops_an_empty_founder_while_it_calls(void **state)
 {
@@ -215,6 +229,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(only_the_founding_start_listens),
+        CASE(another_cluster_stops_it_only_while_it_is_empty),
         CASE(a_follower_stops_an_empty_founder_while_it_calls),
         CASE(a_sole_voter_tells_a_lineage_that_has_not_begun_of_a_removal),
         CASE(one_of_several_voters_tells_it_only_under_a_leader),

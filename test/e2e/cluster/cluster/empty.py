@@ -94,7 +94,7 @@ def the_first_of_two_is_wiped(folder, others=lambda: None):
     wipe(first)
     second.kill()
     second.spawn()
-    expect_logged(first.spawn(), "a member of a larger cluster with the same ID calls it")
+    expect_logged(first.spawn(), "a member of a larger cluster calls it")
     until(lambda: DIVERGED in lineage(first).get("errors", ()) and
           first.refuses_json(), "it refuses clients")
     expect(mark(first), None)
