@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
+#include "base/utf8.h"
 
 void json_init(struct json_reader *r, struct bytes text)
 {
@@ -223,22 +224,8 @@ int json_skip(struct json_reader *r, const struct json_token *token)
 
 static int put_rune(struct buf *out, uint32_t rune)
 {
-    uint8_t text[4];
-    size_t n = 0;
-    if (rune < 0x80) {
-        text[n++] = (uint8_t)rune;
-    } else if (rune < 0x800) {
-        text[n++] = (uint8_t)(0xc0 | rune >> 6);
-    } else if (rune < 0x10000) {
-        text[n++] = (uint8_t)(0xe0 | rune >> 12);
-        text[n++] = (uint8_t)(0x80 | (rune >> 6 & 0x3f));
-    } else {
-        text[n++] = (uint8_t)(0xf0 | rune >> 18);
-        text[n++] = (uint8_t)(0x80 | (rune >> 12 & 0x3f));
-        text[n++] = (uint8_t)(0x80 | (rune >> 6 & 0x3f));
-    }
-    if (rune >= 0x80) text[n++] = (uint8_t)(0x80 | (rune & 0x3f));
-    return buf_put(out, text, n);
+    uint8_t text[UTF8_BYTES_MAX];
+    return buf_put(out, text, utf8_encode(rune, text));
 }
 
 /* The four digits of \uXXXX at `at`, or 0 when that is not what is there. */

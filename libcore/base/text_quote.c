@@ -5,47 +5,15 @@
 #include "base/err.h"
 #include "base/text_print_table.h"
 #include "base/unzeroed.h"
+#include "base/utf8.h"
 
 /* --- runes ------------------------------------------------------------------------------------ */
 
-static bool is_continuation(uint8_t c)
-{
-    return (c & 0xC0U) == 0x80;
-}
-
-/* The number of bytes a leading byte announces, 0 for none, and its payload bits. */
-static size_t rune_size(uint8_t lead, uint32_t *bits)
-{
-    if (lead >= 0xC2 && lead <= 0xDF) {
-        *bits = lead & 0x1FU;
-        return 2;
-    }
-    if (lead >= 0xE0 && lead <= 0xEF) {
-        *bits = lead & 0x0FU;
-        return 3;
-    }
-    if (lead >= 0xF0 && lead <= 0xF4) {
-        *bits = lead & 0x07U;
-        return 4;
-    }
-    return 0;
-}
-
 uint32_t text_rune(struct bytes s, size_t *size)
 {
-    static const uint32_t rune_min[5] = {0, 0, 0x80, 0x800, 0x10000};
-    *size = 1;
-    if (s.data[0] < 0x80) return s.data[0];
-    uint32_t rune = 0;
-    size_t n = rune_size(s.data[0], &rune);
-    if (n == 0 || n > s.len) return TEXT_RUNE_BAD;
-    for (size_t i = 1; i < n; i++) {
-        if (!is_continuation(s.data[i])) return TEXT_RUNE_BAD;
-        rune = rune << 6 | (s.data[i] & 0x3FU);
-    }
-    bool surrogate = rune >= 0xD800 && rune <= 0xDFFF;
-    if (rune < rune_min[n] || rune > 0x10FFFF || surrogate) return TEXT_RUNE_BAD;
-    *size = n;
+    uint32_t rune = TEXT_RUNE_BAD;
+    const size_t len = utf8_decode(s, &rune);
+    *size = len > 0 ? len : 1;
     return rune;
 }
 

@@ -3,9 +3,8 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "base/utf8.h"
 #include "cli/txn.h"
-
-enum { RUNE_MAX = 0x10FFFF, SURROGATE_MIN = 0xD800, SURROGATE_MAX = 0xDFFF };
 
 /* --- escapes ---------------------------------------------------------------------------------------- */
 
@@ -24,29 +23,14 @@ static int read_digits(const uint8_t **at, const uint8_t *end, size_t count, uin
     return 0;
 }
 
-static size_t write_rune(uint8_t *to, uint32_t r)
-{
-    if (r < 0x80) {
-        to[0] = (uint8_t)r;
-        return 1;
-    }
-    size_t n = r < 0x800 ? 2 : r < 0x10000 ? 3 : 4;
-    for (size_t i = n - 1; i > 0; i--) {
-        to[i] = (uint8_t)(0x80 | (r & 0x3f));
-        r >>= 6;
-    }
-    to[0] = (uint8_t)((0xf00 >> n) | r);
-    return n;
-}
-
 static int read_rune(const uint8_t **at, const uint8_t *end, size_t digits, uint8_t *to,
                      size_t *len)
 {
     uint32_t r = 0;
     int rc = read_digits(at, end, digits, 16, &r);
     if (rc < 0) return rc;
-    if (r > RUNE_MAX || (r >= SURROGATE_MIN && r <= SURROGATE_MAX)) return E_INVAL;
-    *len += write_rune(to + *len, r);
+    if (!utf8_can_encode(r)) return E_INVAL;
+    *len += utf8_encode(r, to + *len);
     return 0;
 }
 

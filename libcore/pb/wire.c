@@ -4,6 +4,7 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "base/limits.h"
+#include "base/utf8.h"
 #include "pb/pb_int.h"
 
 /* ---- reading ------------------------------------------------------------------------------------ */
@@ -67,34 +68,6 @@ int pb_next_any(struct pb_reader *r, struct pb_field *out)
 
 /* ---- UTF-8 -------------------------------------------------------------------------------------- */
 
-/* Length of the sequence that `s` starts with, 0 when it is none. Table 3-7 of the Unicode standard: the
- * second byte of E0, ED, F0, F4 has a narrower range, which leaves out long forms, surrogates and what lies
- * behind U+10FFFF. */
-static size_t utf8_sequence(const uint8_t *s, size_t len)
-{
-    uint8_t low = 0x80;
-    uint8_t high = 0xbf;
-    size_t n;
-    if (s[0] < 0x80) return 1;
-    if (s[0] < 0xc2 || s[0] > 0xf4) return 0;
-    if (s[0] < 0xe0) {
-        n = 2;
-    } else if (s[0] < 0xf0) {
-        n = 3;
-        if (s[0] == 0xe0) low = 0xa0;
-        if (s[0] == 0xed) high = 0x9f;
-    } else {
-        n = 4;
-        if (s[0] == 0xf0) low = 0x90;
-        if (s[0] == 0xf4) high = 0x8f;
-    }
-    if (len < n || s[1] < low || s[1] > high) return 0;
-    for (size_t i = 2; i < n; i++) {
-        if ((s[i] & 0xc0) != 0x80) return 0;
-    }
-    return n;
-}
-
 bool pb_utf8_valid(struct bytes s)
 {
     size_t i = 0;
@@ -104,7 +77,8 @@ bool pb_utf8_valid(struct bytes s)
             i += 8;
             continue;
         }
-        size_t n = utf8_sequence(s.data + i, s.len - i);
+        uint32_t rune;
+        size_t n = utf8_decode(bytes_of(s.data + i, s.len - i), &rune);
         if (n == 0) return false;
         i += n;
     }
