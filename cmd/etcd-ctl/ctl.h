@@ -144,6 +144,11 @@ static inline uint64_t ctl_now_ns(void)
     return os_clock.mono_ns(os_clock.arg);
 }
 
+static inline bool key_has_prefix(struct bytes key, struct bytes prefix)
+{
+    return key.len >= prefix.len && bytes_eq(bytes_of(key.data, prefix.len), prefix);
+}
+
 static inline uint64_t ctl_min(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;

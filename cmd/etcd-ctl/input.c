@@ -198,3 +198,44 @@ int input_fields(struct input *in, size_t count, struct bytes *out, struct errms
     in->at += end + 1;
     return 1;
 }
+
+/* --- warnings and .env files ------------------------------------------------------------------ */
+
+static void warn(struct input_warnings *w, uint64_t number, const char *text)
+{
+    if (w->count > INPUT_WARNINGS_MAX) return;
+    if (w->count++ == INPUT_WARNINGS_MAX) text = "further warnings are not shown";
+    cli_warn(w->out, "%s%sline %llu: %s", w->file != NULL ? w->file : "",
+             w->file != NULL ? ": " : "", (unsigned long long)number, text);
+}
+
+void input_warn_once(struct input_warnings *w, uint64_t number, const char *text)
+{
+    if (!w->had_once) warn(w, number, text);
+    w->had_once = true;
+}
+
+static int next_line(void *arg, struct keytext_line *out, struct errmsg *em)
+{
+    struct input *in = arg;
+    const int rc = input_line(in, &out->text, em);
+    out->had_cr = in->had_cr;
+    return rc;
+}
+
+int input_assignment(struct input *in, const struct input_env *env, struct bytes line,
+                     struct keytext_assignment *out, struct errmsg *em)
+{
+    const struct keytext_reader reader = {.dialect = env->dialect,
+                                          .prefix = env->prefix,
+                                          .bytes_max = INPUT_REQUEST_BYTES_MAX,
+                                          .scratch = env->scratch,
+                                          .next_line = next_line,
+                                          .arg = in};
+    const int rc =
+        keytext_read_assignment(&reader, (struct keytext_line){line, in->had_cr}, out, em);
+    if (rc <= 0) return rc;
+    if (out->unexpanded != NULL) input_warn_once(env->warnings, env->number, out->unexpanded);
+    if (out->doubt != NULL) warn(env->warnings, env->number, out->doubt);
+    return rc;
+}

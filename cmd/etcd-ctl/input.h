@@ -5,6 +5,8 @@
 
 #include "base/buf.h"
 #include "base/errmsg.h"
+#include "cli/out.h"
+#include "keytext/env_read.h"
 
 enum {
     INPUT_MIB = 1024 * 1024,
@@ -40,6 +42,30 @@ int input_line(struct input *in, struct bytes *out, struct errmsg *em);
 /* Takes the next `count` (1 or 2) NUL-terminated fields; otherwise as input_line(). E_INVAL also
  * stands for a last field without its NUL, and for a byte order mark. */
 int input_fields(struct input *in, size_t count, struct bytes *out, struct errmsg *em);
+
+enum { INPUT_WARNINGS_MAX = 20 /* for one input */ };
+
+struct input_warnings {
+    struct cli_out *out;
+    const char *file; /* that they name; may be NULL */
+    unsigned count;
+    bool had_once; /* input_warn_once() has been called */
+};
+
+/* Prints a warning about the line `number`. Only the first call counts. */
+void input_warn_once(struct input_warnings *w, uint64_t number, const char *text);
+
+struct input_env {
+    enum keytext_dialect dialect;
+    struct bytes prefix;
+    struct buf *scratch;
+    struct input_warnings *warnings;
+    uint64_t number; /* of the line */
+};
+
+/* As keytext_read_assignment(), for the `line` that was taken last. Prints its warnings. */
+int input_assignment(struct input *in, const struct input_env *env, struct bytes line,
+                     struct keytext_assignment *out, struct errmsg *em);
 
 /* Returns whether a read would not block, after waiting at most `timeout_ms` (-1: no limit). */
 bool input_ready(int fd, int timeout_ms);

@@ -31,9 +31,4 @@ static inline bool keytext__is_alnum(int c)
     return keytext__is_letter(c) || keytext__is_digit(c);
 }
 
-static inline bool keytext__is_one_of(int c, const char *set)
-{
-    return c > 0 && strchr(set, c) != NULL;
-}
-
 #endif

@@ -113,7 +113,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct bulk_rule rule = {bytes_str("a"), bytes_str("bc")};
     struct bulk_opts opts = {.form = (enum bulk_form)(data[0] & FORM_MASK),
                              .base64 = (data[0] & BASE64) != 0,
-                             .dialect = (enum bulk_dialect)(size % (BULK_DOCKER + 1)),
+                             .dialect = (enum keytext_dialect)(size % (KEYTEXT_DOCKER + 1)),
                              .keeps_unmapped = true,
                              .rules = &rule,
                              .rule_count = (data[0] & MAPS) != 0,

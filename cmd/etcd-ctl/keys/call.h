@@ -18,11 +18,6 @@ static inline struct pb_kv key_pair(const Mvccpb__KeyValue *kv)
                           kv->lease};
 }
 
-static inline bool key_has_prefix(struct bytes key, struct bytes prefix)
-{
-    return key.len >= prefix.len && bytes_eq(bytes_of(key.data, prefix.len), prefix);
-}
-
 /* Appends a slash to a prefix that ends with a letter or digit, in the run's arena. Returns an exit
  * code. */
 int key_add_slash(struct ctl *ctl, struct bytes *prefix, struct errmsg *em);

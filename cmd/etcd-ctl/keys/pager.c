@@ -9,24 +9,6 @@
 /* A Range is limited by rows, so their number follows the size of the last page. */
 enum { FIRST_ROWS = 16, ROWS_MAX = 8192, PAGE_BYTES = 2 * 1024 * 1024 };
 
-int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
-                  struct client **out, struct errmsg *em)
-{
-    struct cli_words endpoints = {arena_new(arena, (list.len + 1) * sizeof(struct bytes)), 0};
-    bool failed = endpoints.items == NULL;
-    for (size_t from = 0, i = 0; i <= list.len && !failed; i++) {
-        if (i < list.len && list.data[i] != ',') continue;
-        struct bytes one = arena_copy(arena, ctl_trim(bytes_of(list.data + from, i - from)));
-        failed = one.data == NULL;
-        if (one.len > 0) endpoints.items[endpoints.count++] = one;
-        from = i + 1;
-    }
-    if (failed) return cli_fail_rc(em, E_NOMEM);
-    struct ctl named = *settings;
-    named.globals.endpoints = endpoints; /* the user has named these, with or without TLS */
-    return ctl_dial(&named, &endpoints, out, em, NULL);
-}
-
 static int out_of_memory(struct errmsg *em)
 {
     errmsg_set(em, "%s", err_text(E_NOMEM));

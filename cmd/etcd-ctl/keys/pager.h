@@ -58,8 +58,4 @@ static inline bool key_page_may_lag(const Etcdserverpb__RangeRequest *request)
     return request->serializable && request->revision > 0;
 }
 
-/* Gives a client of `list`, endpoints separated by commas. Returns an exit code. */
-int key_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
-                  struct client **out, struct errmsg *em);
-
 #endif

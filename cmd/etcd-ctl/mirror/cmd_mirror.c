@@ -114,7 +114,7 @@ static int dial_destination(struct mirror *m, struct bytes endpoints)
     settings.globals.cacert = v->cacert;
     settings.globals.insecure_transport = v->insecure_transport;
     settings.globals.insecure_skip_verify = false;
-    return key_dial_list(&settings, endpoints, &ctl->arena, &m->dest, m->em);
+    return context_dial_list(&settings, endpoints, &ctl->arena, &m->dest, m->em);
 }
 
 /* Learns both cluster IDs and the current revision of the source, and whether only the source has

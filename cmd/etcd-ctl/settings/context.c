@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "../keys/pager.h"
 #include "cli/env.h"
 
 /* The global flags that belong to one cluster. One of a kind on the command line replaces all of
@@ -218,6 +217,24 @@ int context_apply(struct ctl *ctl, struct cli_call *call, bool by_flag, struct e
 
 /* --- a second cluster ------------------------------------------------------------------------- */
 
+int context_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
+                      struct client **out, struct errmsg *em)
+{
+    struct cli_words endpoints = {arena_new(arena, (list.len + 1) * sizeof(struct bytes)), 0};
+    bool failed = endpoints.items == NULL;
+    for (size_t from = 0, i = 0; i <= list.len && !failed; i++) {
+        if (i < list.len && list.data[i] != ',') continue;
+        struct bytes one = arena_copy(arena, ctl_trim(bytes_of(list.data + from, i - from)));
+        failed = one.data == NULL;
+        if (one.len > 0) endpoints.items[endpoints.count++] = one;
+        from = i + 1;
+    }
+    if (failed) return cli_fail_rc(em, E_NOMEM);
+    struct ctl named = *settings;
+    named.globals.endpoints = endpoints; /* the user has named these, with or without TLS */
+    return ctl_dial(&named, &endpoints, out, em, NULL);
+}
+
 static bool leaves_context(struct ctl *ctl, struct bytes list)
 {
     for (const char *at = cli_text(list); ctl->globals.context.len > 0 && *at != '\0';) {
@@ -235,7 +252,7 @@ int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, str
 {
     const bool named = context_is_named(cluster);
     if (!named && !leaves_context(ctl, cluster))
-        return key_dial_list(ctl, cluster, &ctl->arena, out, em);
+        return context_dial_list(ctl, cluster, &ctl->arena, out, em);
     const struct bytes name = bytes_of(cluster.data + 1, cluster.len - 1);
     const struct ctl run = *ctl;
     struct context c;
@@ -250,7 +267,7 @@ int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, str
     if (status == CLI_OK) status = ctl_credentials(ctl, em);
     if (status == CLI_OK)
         status = named ? ctl_dial(ctl, &ctl->globals.endpoints, out, em, NULL)
-                       : key_dial_list(ctl, cluster, &ctl->arena, out, em);
+                       : context_dial_list(ctl, cluster, &ctl->arena, out, em);
     ctl->globals = run.globals;
     ctl->login = run.login;
     return status;

@@ -24,6 +24,10 @@ static inline bool context_is_named(struct bytes cluster)
  * belong to a context with other endpoints. Returns an exit code. */
 int context_dial(struct ctl *ctl, struct bytes cluster, struct client **out, struct errmsg *em);
 
+/* Gives a client of `list`, endpoints separated by commas. Returns an exit code. */
+int context_dial_list(const struct ctl *settings, struct bytes list, struct arena *arena,
+                      struct client **out, struct errmsg *em);
+
 /* Removes from the environment the variables that hold credentials or lead to them. */
 void context_unset_credentials(void);
 

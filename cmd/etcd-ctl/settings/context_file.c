@@ -10,10 +10,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../keys/call.h"
-#include "../transfer/bulk.h"
+#include "../input.h"
 #include "cli/env.h"
 #include "context.h"
+#include "os/heap.h"
 
 static const char SYSTEM_DIRECTORY[] = "/etc/etcd/contexts";
 static const char ENDING[] = ".env";
@@ -24,7 +24,6 @@ struct reading {
     struct ctl *ctl;
     const char *path;
     struct cli_flags *flags;
-    struct bulk_in in;
     bool blank;
 };
 
@@ -104,7 +103,7 @@ static int keep_value(const struct reading *r, const struct cli_flag *row, struc
 }
 
 /* Other variables are skipped, so that a member's file of settings can serve as a context. */
-static int take_setting(struct reading *r, const struct cli_pair *pair, struct errmsg *em)
+static int take_setting(struct reading *r, const struct keytext_assignment *pair, struct errmsg *em)
 {
     struct cli_table *t = &r->flags->tables[0];
     const struct cli_flag *row = row_of(pair->key);
@@ -125,19 +124,40 @@ static int take_setting(struct reading *r, const struct cli_pair *pair, struct e
     return rc;
 }
 
+/* Advances the number in `env` to the last line of the setting, unless that fails. */
+static int take_line(struct reading *r, struct input *in, struct input_env *env, struct errmsg *em)
+{
+    struct bytes line;
+    struct keytext_assignment setting;
+    int rc = input_line(in, &line, em);
+    if (rc <= 0) return rc < 0 ? rc : E_EOF;
+    rc = input_assignment(in, env, line, &setting, em);
+    if (rc <= 0) return rc;
+    rc = take_setting(r, &setting, em);
+    if (rc == 0) env->number += setting.further_lines;
+    return rc;
+}
+
 static int read_settings(struct reading *r, int fd, struct errmsg *em)
 {
-    const struct bulk_opts o = {.form = BULK_ENV, .file = r->path, .trusts_end = true};
-    struct cli_pair pair;
+    struct input in;
+    struct buf scratch;
+    struct input_warnings warnings = {.out = &r->ctl->err, .file = r->path};
+    struct input_env env = {.dialect = KEYTEXT_DOTENV, .scratch = &scratch, .warnings = &warnings};
     int rc = 0;
-    bulk_in_init(&r->in, &o, &r->ctl->err);
-    r->in.input.fd = fd;
-    while (rc == 0 && (rc = bulk_next(&r->in, &pair, em)) > 0)
-        rc = take_setting(r, &pair, em);
+    input_init(&in, INPUT_RECORD_BYTES_MAX);
+    buf_init(&scratch, &os_heap, INPUT_RECORD_BYTES_MAX);
+    in.fd = fd;
+    while (rc == 0) {
+        env.number++;
+        rc = take_line(r, &in, &env, em);
+    }
+    buf_deinit(&scratch);
+    input_deinit(&in);
+    if (rc == E_EOF) return CLI_OK;
     (void)cli_explain(rc, em);
-    if (rc < 0) errmsg_prefix(em, "%s: line %" PRIu64, r->path, r->in.number);
-    bulk_in_deinit(&r->in);
-    return rc < 0 ? CLI_BAD_ARGS : CLI_OK;
+    errmsg_prefix(em, "%s: line %" PRIu64, r->path, env.number);
+    return CLI_BAD_ARGS;
 }
 
 int context_read(struct ctl *ctl, struct bytes name, struct cli_flags *flags, bool *blank,

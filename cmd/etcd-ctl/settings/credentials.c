@@ -6,10 +6,10 @@
 #include <unistd.h>
 
 #include "../ctl.h"
-#include "../keys/call.h"
 #include "base/secret.h"
 #include "os/file_util.h"
 #include "os/tty.h"
+#include "pb/pack.h"
 
 enum { SECRET_BYTES_MAX = 64 * 1024 };
 
@@ -81,13 +81,19 @@ static bool reads_variables(struct cli_call *call)
     return ctl_flag_given(call, "env") || ctl_flag_given(call, "env-format");
 }
 
+static bool is_stored(struct ctl *ctl, struct bytes key)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = pb_binary(key);
+    request.count_only = true;
+    const Etcdserverpb__RangeResponse *r = ctl_call(ctl, NULL, &request.base, &(struct errmsg){""});
+    return r != NULL && r->count > 0;
+}
+
 /* Any line can be a key, but skipping one that does not exist changes nothing. */
 static bool is_record(struct ctl *ctl, struct bytes line, struct cli_call *call)
 {
-    struct pb_kv stored;
-    if (ctl_flag_given(call, "lines"))
-        return ctl->client != NULL && key_read(ctl, line, 0, &stored, &(struct errmsg){""}) == 0 &&
-               stored.mod_revision > 0;
+    if (ctl_flag_given(call, "lines")) return ctl->client != NULL && is_stored(ctl, line);
     if (ctl_flag_given(call, "escape")) return memchr(line.data, '\t', line.len) != NULL;
     line = ctl_trim(line);
     if (key_has_prefix(line, bytes_str("\xef\xbb\xbf")))

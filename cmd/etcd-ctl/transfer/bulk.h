@@ -16,14 +16,6 @@ enum bulk_form {
     BULK_ENV      /* NAME=VALUE */
 };
 
-/* The reader whose rules BULK_ENV follows. */
-enum bulk_dialect {
-    BULK_DOTENV, /* our own grammar, which expands nothing */
-    BULK_SHELL,  /* the same, without the lines from which a shell would take another value */
-    BULK_SYSTEMD,
-    BULK_DOCKER
-};
-
 struct bulk_rule {
     struct bytes from, to; /* prefixes */
 };
@@ -33,13 +25,12 @@ struct bulk_opts {
     const char *dir;  /* that bulk_run() reads instead; may be NULL */
     bool keys_only;   /* there are no values; bulk_run() then deletes the keys */
     enum bulk_form form;
-    enum bulk_dialect dialect;
+    enum keytext_dialect dialect;
     bool base64;
     bool takes_new;                /* for PLAN_IF_UNCHANGED, a record without a revision has 0 */
     const struct bulk_rule *rules; /* of --prefix-map */
     size_t rule_count;
     bool keeps_unmapped;
-    bool trusts_end; /* no command of ours writes this input, so it cannot have been cut */
     uint64_t skip;
     /* Every key must have its prefix, which is added to the names of BULK_ENV and of `dir`. */
     struct plan_rules plan;
@@ -52,7 +43,7 @@ struct bulk_opts {
 
 struct bulk_in {
     const struct bulk_opts *o;
-    struct cli_out *warnings;
+    struct input_warnings warnings;
     struct input input;
     struct cli_jsonl json;
     struct buf mapped;    /* the last key, with its prefix replaced */
@@ -62,8 +53,7 @@ struct bulk_in {
     uint64_t number;
     uint64_t continued; /* further lines of the last record */
     bool listing;       /* inside such a list */
-    bool had_list, had_pair, warned;
-    unsigned warning_count;
+    bool had_list, had_pair;
 };
 
 /* Borrows `o` and `warnings` until bulk_in_deinit(). */
@@ -83,13 +73,6 @@ static inline struct pb_kv bulk_pair(const struct cli_pair *p)
 /* Returns what `number` counts, for messages: "line", "pair", ... */
 const char *bulk_record_name(const struct bulk_in *in);
 
-enum { BULK_WARNINGS_MAX = 20 /* for one input */ };
-
-/* Prints a warning about the current line. */
-void bulk_warn(struct bulk_in *in, const char *text);
-/* The same, but only the first call counts. */
-void bulk_warn_once(struct bulk_in *in, const char *text);
-
 /* Fails with E_INVAL if the last line read, which ends a record of `record_bytes`, may be a part of
  * what a killed command meant to print (cli/cut.h). Only for formats that cannot show that. */
 int bulk_check_end(const struct bulk_in *in, size_t record_bytes, struct errmsg *em);
@@ -102,9 +85,6 @@ int bulk_parse_prefix_map(struct ctl *ctl, const struct cli_words *map, struct b
 /* Parses the assignment that begins with `line`, and reads its further lines (bulk_env.c). Returns
  * 1, or 0 for a blank line or a comment. Errors: as bulk_next(). */
 int bulk_env_take(struct bulk_in *in, struct bytes line, struct cli_pair *out, struct errmsg *em);
-
-/* Sets the dialect that --env-format names (bulk_env.c). Returns an exit code. */
-int bulk_env_dialect(struct bytes name, enum bulk_dialect *out, struct errmsg *em);
 
 /* Gives `change` each file below `dir`, with the plan's prefix before its relative path
  * (import_dir.c). Errors, with the path in its `em`: E_INVAL an entry is neither a file nor

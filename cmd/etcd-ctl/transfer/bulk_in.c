@@ -10,7 +10,8 @@
 
 void bulk_in_init(struct bulk_in *in, const struct bulk_opts *o, struct cli_out *warnings)
 {
-    *in = (struct bulk_in){.o = o, .warnings = warnings, .json.base64 = o->base64};
+    *in = (struct bulk_in){
+        .o = o, .warnings = {.out = warnings, .file = o->file}, .json.base64 = o->base64};
     input_init(&in->input, INPUT_RECORD_BYTES_MAX);
     buf_init(&in->json.scratch, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
     buf_init(&in->mapped, &os_heap, (size_t)2 * INPUT_RECORD_BYTES_MAX);
@@ -27,21 +28,6 @@ const char *bulk_record_name(const struct bulk_in *in)
 {
     if (in->o->form == BULK_NULS) return in->o->keys_only ? "key" : "pair";
     return in->had_list ? "record" : "line";
-}
-
-void bulk_warn(struct bulk_in *in, const char *text)
-{
-    const char *file = in->o->file;
-    if (in->warning_count > BULK_WARNINGS_MAX) return;
-    if (in->warning_count++ == BULK_WARNINGS_MAX) text = "further warnings are not shown";
-    cli_warn(in->warnings, "%s%sline %llu: %s", file != NULL ? file : "", file != NULL ? ": " : "",
-             (unsigned long long)in->number, text);
-}
-
-void bulk_warn_once(struct bulk_in *in, const char *text)
-{
-    if (!in->warned) bulk_warn(in, text);
-    in->warned = true;
 }
 
 /* Each of the take functions returns 1 for a record, 0 for input that holds none, or an error. */
@@ -90,13 +76,14 @@ static int take_json(struct bulk_in *in, struct bytes line, struct cli_pair *out
     if (kind == CLI_JSONL_NOTHING) return 0;
     if (kind == CLI_JSONL_LIST) return begin_list(in, skipped, em);
     if (!in->had_pair && !skipped && cli_jsonl_looks_base64(&in->json, out))
-        bulk_warn_once(in,
-                       "the keys look like the base64 of `get -w json`, and are used as they are; "
-                       "add --base64 to decode them");
+        input_warn_once(&in->warnings, in->number,
+                        "the keys look like the base64 of `get -w json`, and are used as they are; "
+                        "add --base64 to decode them");
     if (!in->o->keys_only && cli_jsonl_looks_consul(&in->json, out))
-        bulk_warn_once(
-            in, "the values look like the base64 of `consul kv export`, and are stored as they "
-                "are; to decode them, convert the export with " CLI_JSONL_CONSUL_FILTER);
+        input_warn_once(
+            &in->warnings, in->number,
+            "the values look like the base64 of `consul kv export`, and are stored as they "
+            "are; to decode them, convert the export with " CLI_JSONL_CONSUL_FILTER);
     in->had_pair |= !skipped;
     return 1;
 }
@@ -106,14 +93,14 @@ static int take_key(struct bulk_in *in, struct bytes line, struct cli_pair *out,
     if (memchr(line.data, '\0', line.len) != NULL)
         return CLI_INVALID(em, "the key contains NUL; for NUL-terminated keys use --null");
     if (text_trim(line).len != line.len)
-        bulk_warn_once(in, "white space around a key is part of it");
+        input_warn_once(&in->warnings, in->number, "white space around a key is part of it");
     *out = (struct cli_pair){.key = line};
     return 1;
 }
 
 int bulk_check_end(const struct bulk_in *in, size_t record_bytes, struct errmsg *em)
 {
-    if (!in->input.unterminated || in->o->trusts_end ||
+    if (!in->input.unterminated ||
         !cli_may_be_cut(record_bytes + in->input.had_cr, in->input.read_bytes))
         return 0;
     return CLI_INVALID(em, "the input ends inside this line, as if its producer was killed; if it "

@@ -124,7 +124,8 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
         o.file = cli_text(call->args.items[0]);
     int status = bulk_opts_of(&v->bulk, &(struct cli_words){NULL, 0}, "import", false, &o, em);
     if (status == CLI_OK && keytext_check_filter(&o.plan.filter, em) < 0) status = CLI_BAD_ARGS;
-    if (status == CLI_OK) status = bulk_env_dialect(v->env_format, &o.dialect, em);
+    if (status == CLI_OK && keytext_dialect_named(v->env_format, &o.dialect, em) < 0)
+        status = CLI_BAD_FEATURE;
     if (status == CLI_OK) status = bulk_parse_prefix_map(ctl, &v->prefix_map, &o, em);
     if (status == CLI_OK && has_names(v)) status = key_add_slash(ctl, &o.plan.prefix, em);
     if (v->env) o.form = BULK_ENV;

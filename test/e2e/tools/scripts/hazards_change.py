@@ -352,14 +352,16 @@ def long_key_is_cut(folder, column):
 
 def env_value_is_cut(folder, column):
     """The same for a format without quotes, whose values may contain "=", and for one whose quotes
-    close inside a value. For import."""
+    close inside a value. For import, from a pipe."""
     stored = {"A": "v" * 5000, "B": "v=" * 3500, "C": "v" * 4093 + "=", "D": "v=v",
               "E": "v" * 4093 + "'v", "F": "v" * 4093, "G": "v"}
     job = Job(folder, column, {}, stored)
     words = job.words
     for form in ("--env-format=shell", "--env-format=systemd", "--env-format=docker"):
         job.words = [*words, form, "--prefix=d/"]
-        done = with_each_cut(job, cut_at_each_write(job, "export", "d/", form))
+        for cut in cut_at_each_write(job, "export", "d/", form):
+            done = job.run(input=cut)
+            expect((done.returncode, job.result()), (3, job.stored), f"a cut at {len(cut)} bytes")
     return done
 
 
@@ -379,11 +381,13 @@ def whole_value_looks_cut(folder, column):
 
 
 def whole_env_looks_cut(folder, column):
-    """The same for import --env, unless double quotes show where the value ends."""
+    """The same for import --env, unless it reads a file, or double quotes show the end."""
     job = Job(folder, column, {"A": "v" * 3000}, {})
     job.words += ["--env", "--prefix=d/"]
     expect(ends_at({}, job, input="A=" + "v" * 3000).returncode, 3)
-    return succeeds(job, input=f'A="{"v" * 3000}"')
+    expect(succeeds(job, input=f'A="{"v" * 3000}"').returncode, 0)
+    job.input.write_text(f"#{' ' * 1092}\nA={'v' * 3000}")  # as long as a page, too
+    return succeeds(job)
 
 
 def env_flag_is_missing(folder, column):

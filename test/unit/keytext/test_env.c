@@ -1,0 +1,233 @@
+/* The dialects of .env files, read and written. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/err.h"
+#include "base/prng.h"
+#include "keytext/env_read.h"
+#include "keytext/env_write.h"
+#include "plain_heap.h"
+#include "test_heap.h"
+
+#define COUNT(rows) (sizeof(rows) / sizeof *(rows))
+
+enum { MIB = 1024 * 1024 };
+
+struct reading {
+    struct bytes rest;
+    struct buf scratch;
+    struct keytext_assignment a;
+    struct errmsg em;
+};
+
+static int next_line(void *arg, struct keytext_line *out, struct errmsg *em)
+{
+    struct bytes *rest = arg;
+    if (rest->len == 0) return 0;
+    const uint8_t *end = memchr(rest->data, '\n', rest->len);
+    const size_t len = end != NULL ? (size_t)(end - rest->data) : rest->len;
+    const bool had_cr = len > 0 && rest->data[len - 1] == '\r';
+    *out = (struct keytext_line){bytes_of(rest->data, len - had_cr), had_cr};
+    *rest = end != NULL ? bytes_of(end + 1, rest->len - len - 1) : BYTES_EMPTY;
+    return 1;
+}
+
+/* Reads from the first line of `text`. The caller frees the scratch buffer. */
+static int read_first(struct reading *r, const struct alloc *alloc, enum keytext_dialect dialect,
+                      struct bytes text)
+{
+    struct keytext_line line;
+    *r = (struct reading){.rest = text};
+    buf_init(&r->scratch, alloc, (size_t)4 * MIB);
+    const struct keytext_reader reader = {dialect,     bytes_str("p/"), MIB,
+                                          &r->scratch, next_line,       &r->rest};
+    assert_int_equal(next_line(&r->rest, &line, NULL), 1);
+    return keytext_read_assignment(&reader, line, &r->a, &r->em);
+}
+
+static void each_dialect_has_its_own_reading(void **state)
+{
+    static const struct {
+        const char *text;
+        const char *values[KEYTEXT_DOCKER + 1]; /* dotenv, shell, systemd, docker; NULL: refused */
+    } ROWS[] = {{"A=", {"", "", "", ""}},
+                {"  A=two words ", {"two words", "two words", "two words", "two words "}},
+                {"A = 1", {"1", "1", "1", NULL}},
+                {"export A=1", {"1", "1", NULL, NULL}},
+                {"A=1 # c", {"1", "1", "1 # c", "1 # c"}},
+                {"A=it's", {"it's", "it's", "it's", "it's"}},
+                {"A='$x\\n'", {"$x\\n", "$x\\n", "$x\\n", "'$x\\n'"}},
+                {"A='a'\\''b'", {"a'b", "a'b", "a''b'", "'a'\\''b'"}},
+                {"A=\"\\n\\$\\d\"", {"\n$\\d", NULL, "\\n$\\d", "\"\\n\\$\\d\""}},
+                {"A=\"a\r\nb\\\nc\"", {"a\nbc", "a\nbc", "a\r\nbc", "\"a"}},
+                {"A=a\\\nb", {"a\\", NULL, "ab", "a\\"}},
+                {"A=C:\\dir", {"C:\\dir", NULL, "C:dir", "C:\\dir"}},
+                {"A=$b", {"$b", NULL, "$b", "$b"}},
+                {"A=~/x", {"~/x", NULL, "~/x", "~/x"}},
+                {"A=1 B=2", {"1 B=2", NULL, "1 B=2", "1 B=2"}},
+                {"A=(a b)", {"(a b)", NULL, "(a b)", "(a b)"}},
+                {"A=>=1", {">=1", NULL, ">=1", ">=1"}},
+                {"A=<b>x", {"<b>x", "<b>x", "<b>x", "<b>x"}},
+                {"A=\"x\"#y", {"x", NULL, "x#y", "\"x\"#y"}},
+                {"A=\"x\" y", {NULL, NULL, "xy", "\"x\" y"}},
+                {"A=\"open\nB=1", {NULL, NULL, NULL, "\"open"}},
+                {"A=1\rB=2", {NULL, NULL, NULL, "1\rB=2"}},
+                {"A", {NULL, NULL, NULL, NULL}},
+                {"=1", {NULL, NULL, NULL, NULL}}};
+    for (size_t i = 0; i < COUNT(ROWS) * COUNT(ROWS->values); i++) {
+        const enum keytext_dialect dialect = (enum keytext_dialect)(i % COUNT(ROWS->values));
+        const char *text = ROWS[i / COUNT(ROWS->values)].text;
+        const char *wanted = ROWS[i / COUNT(ROWS->values)].values[dialect];
+        struct reading r;
+        const int rc = read_first(&r, &plain_heap, dialect, bytes_str(text));
+        if (wanted == NULL ? rc != E_INVAL || r.em.text[0] == '\0'
+                           : rc != 1 || !bytes_eq(r.a.value, bytes_str(wanted)))
+            fail_msg("%s in dialect %d: %d, \"%.*s\" %s", text, dialect, rc, (int)r.a.value.len,
+                     (const char *)r.a.value.data, r.em.text);
+        assert_true(rc < 0 || bytes_eq(r.a.key, bytes_str("p/A")));
+        buf_deinit(&r.scratch);
+    }
+}
+
+static void an_assignment_reports_its_lines_and_doubts(void **state)
+{
+    struct reading r;
+    assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_DOTENV, bytes_str(" # A=1")), 0);
+    assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_DOTENV, bytes_str("A=\"\n\n$B\"\nC=")), 1);
+    assert_int_equal(r.a.further_lines, 2);
+    assert_int_equal(r.a.text_bytes, 8);
+    assert_true(r.a.shows_end && r.a.unexpanded != NULL && r.a.doubt == NULL);
+    buf_deinit(&r.scratch);
+    assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_DOTENV, bytes_str("A=`id`")), 1);
+    assert_true(!r.a.shows_end && r.a.unexpanded == NULL && r.a.doubt != NULL);
+    buf_deinit(&r.scratch);
+}
+
+static void an_open_quote_has_a_limit(void **state)
+{
+    static uint8_t text[MIB + 8] = "A='\n";
+    struct reading r;
+    memset(text + 4, 'x', sizeof text - 4);
+    assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_SHELL, bytes_of(text, sizeof text)),
+                     E_INVAL);
+    assert_non_null(strstr(r.em.text, "not closed within 1 MiB"));
+    buf_deinit(&r.scratch);
+}
+
+static int note_variable(void *found, struct bytes name, struct bytes value)
+{
+    return buf_printf(found, "%.*s=<%.*s>", (int)name.len, (const char *)name.data, (int)value.len,
+                      value.len > 0 ? (const char *)value.data : "");
+}
+
+static void a_unit_refuses_nothing(void **state)
+{
+    static const char *const ROWS[][2] = {
+        {"", ""},
+        {"# A='\n; B=1\njunk\n=1\n C = 1 \nD=", "C=<1>D=<>"},
+        {"export A='1\nB=2'\nC=it's", "export A=<1\nB=2>C=<it's>"},
+        {"A=1\r\nB='2'\r#\rC=\rD=\"\r\n\"\r\n", "A=<1>B=<2>C=<>D=<\r\n>"},
+        {"A=a\\\n b\nB=a\\\r\nC=\"a\\\nb\"", "A=<a b>B=<a>C=<ab>"},
+        {"A='open\nB=1", "A=<open\nB=1>"}};
+    for (size_t i = 0; i < COUNT(ROWS); i++) {
+        struct buf scratch;
+        struct buf found;
+        buf_init(&scratch, &plain_heap, MIB);
+        buf_init(&found, &plain_heap, MIB);
+        assert_int_equal(
+            keytext_read_as_unit(bytes_str(ROWS[i][0]), &scratch, note_variable, &found), 0);
+        assert_int_equal(buf_put_u8(&found, 0), 0);
+        assert_string_equal(found.data, ROWS[i][1]);
+        buf_deinit(&scratch);
+        buf_deinit(&found);
+    }
+}
+
+static int check(const char *format, const char *name, const char *value)
+{
+    const struct bytes allowed = bytes_str("HOME");
+    const struct keytext_writer w = {keytext_format_named(bytes_str(format)), &allowed, 1, false};
+    return keytext_check_variable(&w, bytes_str(name), bytes_str(value), NULL);
+}
+
+static void a_variable_that_is_unsafe_or_unreadable_is_refused(void **state)
+{
+    static const char *const NAMES[] = {"", "1x", "a-b", "PATH", "BASH_", "BASH_ENV", "ENV"};
+    for (size_t i = 0; i < COUNT(NAMES); i++)
+        assert_int_equal(check("shell", NAMES[i], "$(id)"), E_INVAL);
+    assert_int_equal(check("shell", "ENV", "production"), 1);
+    assert_int_equal(check("shell", "HOME", "/"), 1);
+    assert_int_equal(check("shell", "PATHS", "\xff"), 1);
+    assert_int_equal(check("systemd", "A", "\xff"), E_INVAL);
+    assert_int_equal(check("systemd", "A", "\xef\xbb\xbf"), E_INVAL);
+    assert_int_equal(check("docker", "A", "a\r"), E_INVAL);
+    const struct keytext_writer skipping = {&keytext_for_command, NULL, 0, true};
+    assert_int_equal(keytext_check_variable(&skipping, bytes_str("1x"), BYTES_EMPTY, NULL), 0);
+    assert_int_equal(keytext_check_variable(&skipping, bytes_str("A"), bytes_of("", 1), NULL),
+                     E_INVAL);
+}
+
+/* Returns 1 if the value has come back, 0 if the format refuses it, or E_NOMEM. */
+static int round_trip(const struct alloc *alloc, const char *format, struct bytes value)
+{
+    const struct keytext_writer w = {.format = keytext_format_named(bytes_str(format))};
+    struct reading r = {.scratch = BUF_EMPTY};
+    enum keytext_dialect dialect = KEYTEXT_DOTENV;
+    struct buf text;
+    assert_int_equal(keytext_dialect_named(bytes_str(format), &dialect, NULL), 0);
+    if (keytext_check_variable(&w, bytes_str("A"), value, NULL) < 0) return 0;
+    buf_init(&text, alloc, MIB);
+    int rc = keytext_put_variable(&w, bytes_str("A"), value, &text);
+    if (rc == 0) rc = read_first(&r, alloc, dialect, buf_bytes(&text));
+    if (rc != E_NOMEM && (rc != 1 || !bytes_eq(r.a.value, value)))
+        fail_msg("%s misreads %.*s", format, (int)text.len, (const char *)text.data);
+    buf_deinit(&r.scratch);
+    buf_deinit(&text);
+    return rc;
+}
+
+static void what_is_written_is_read_back(void **state)
+{
+    static const char *const FORMATS[] = {"shell", "systemd", "docker"};
+    static const char MARKS[] = "an'\"\\$`#~; \t\r\n=";
+    struct prng random;
+    size_t read_back = 0;
+    prng_init(&random, 1);
+    for (size_t i = 0; i < 6000; i++) {
+        char value[8];
+        const size_t len = prng_below(&random, sizeof value + 1);
+        for (size_t at = 0; at < len; at++)
+            value[at] = MARKS[prng_below(&random, strlen(MARKS))];
+        read_back += round_trip(&plain_heap, FORMATS[i % 3], bytes_of(value, len)) == 1;
+    }
+    assert_true(read_back > 5000);
+}
+
+static void round_trip_on(struct test_heap *h, void *arg)
+{
+    const int rc = round_trip(&h->alloc, "shell", bytes_str("it's\ntwo lines"));
+    assert_int_equal(rc, h->failure_count > 0 ? E_NOMEM : 1);
+}
+
+static void a_failed_allocation_is_reported(void **state)
+{
+    assert_true(test_heap_every_failure(round_trip_on, NULL) > 2);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_dialect_has_its_own_reading),
+        cmocka_unit_test(an_assignment_reports_its_lines_and_doubts),
+        cmocka_unit_test(an_open_quote_has_a_limit),
+        cmocka_unit_test(a_unit_refuses_nothing),
+        cmocka_unit_test(a_variable_that_is_unsafe_or_unreadable_is_refused),
+        cmocka_unit_test(what_is_written_is_read_back),
+        cmocka_unit_test(a_failed_allocation_is_reported),
+    };
+    return cmocka_run_group_tests_name("keytext: .env files", tests, NULL, NULL);
+}
