@@ -54,7 +54,8 @@ int apply_check_size(size_t bytes, size_t bytes_max)
 /* ---- txns: limits and single ops ------------------------------------------------------------- */
 
 /* Apply must treat an unknown result as true, and ignore the operand of another target, because
- * upstream's members do. An operand of zero is accepted, since it means the same as none. */
+ * upstream's members do. An operand of zero is accepted, since it means the same as none. Clients
+ * for PHP and Crystal write that zero as the text "0" in `value`. */
 static int check_compare(const Etcdserverpb__Compare *c)
 {
     if (c->key.len == 0) return E_EMPTY_KEY;
@@ -64,8 +65,10 @@ static int check_compare(const Etcdserverpb__Compare *c)
     /* The operands are numbered in the order of their targets, and the numbers share a union. */
     const int operand = (int)c->target_union_case - ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
     if (operand < 0 || operand == (int)c->target) return 0;
-    const bool is_value = c->target_union_case == ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
-    return (is_value ? c->value.len > 0 : c->version != 0) ? E_COMPARE_OPERAND : 0;
+    if (c->target_union_case != ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE)
+        return c->version == 0 ? 0 : E_COMPARE_OPERAND;
+    const struct bytes text = bytes_of(c->value.data, c->value.len);
+    return text.len == 0 || bytes_eq(text, bytes_str("0")) ? 0 : E_COMPARE_OPERAND;
 }
 
 /* Checks a txn when it is entered. Its first note is the limit left for the txns inside it. */

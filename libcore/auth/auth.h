@@ -98,6 +98,9 @@ const struct auth_role *auth_role_at(const struct auth *a, size_t i);
 const struct auth_role *auth_role_find(const struct auth *a, struct bytes name);
 bool auth_user_has_role(const struct auth_user *u, struct bytes role);
 
+/* Returns whether the user still exists, with the password that it had at `who->revision`. */
+bool auth_login_holds(const struct auth *a, const struct auth_caller *who);
+
 /* Appends `p` as an authpb.Permission in field `number`. Errors: as buf_put(). */
 int auth_perm_put(const struct auth_perm *p, uint32_t number, struct buf *out);
 

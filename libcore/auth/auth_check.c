@@ -53,6 +53,12 @@ static const struct auth__interval *containing(const struct auth__intervals *s, 
     return low > 0 && auth__end_cmp(key, s->at[low - 1].end) < 0 ? &s->at[low - 1] : NULL;
 }
 
+bool auth_login_holds(const struct auth *a, const struct auth_caller *who)
+{
+    const struct auth_user *u = auth_user_find(a, who->user);
+    return u != NULL && u->password_revision <= who->revision;
+}
+
 int auth_check_root(const struct auth *a, const struct auth_caller *who)
 {
     if (!a->enabled) return 0;

@@ -1,10 +1,10 @@
 /* Recognizes the clients of grpc_failover.h. */
 #include "grpc/grpc_failover.h"
 
-/* grpc-go puts its own name after the application's. */
-static bool is_grpc_go(struct bytes agent)
+/* grpc-go and grpc-js put their own name after the application's. */
+static bool is_agent(struct bytes agent, const char *library)
 {
-    const struct bytes name = bytes_str("grpc-go/");
+    const struct bytes name = bytes_str(library);
     size_t at = agent.len;
     while (at > 0 && agent.data[at - 1] != ' ')
         at--;
@@ -15,7 +15,7 @@ static bool is_grpc_go(struct bytes agent)
 enum grpc_failover grpc_failover_of(const struct grpc_head *head)
 {
     if (head->field_count == 0) return GRPC_FAILOVER_NONE;
-    if (is_grpc_go(head->user_agent) && grpc_head_get(head, "client-api-version").len > 0)
+    if (is_agent(head->user_agent, "grpc-go/") && grpc_head_get(head, "client-api-version").len > 0)
         return GRPC_FAILOVER_GO;
     const bool own = bytes_eq(grpc_head_get(head, GRPC_FAILOVER_FIELD), bytes_str("true"));
     return own ? GRPC_FAILOVER_OWN : GRPC_FAILOVER_NONE;
@@ -27,5 +27,10 @@ enum grpc_library grpc_library_of(const struct grpc_head *head, enum grpc_failov
     if (bytes_eq(head->user_agent, bytes_str("etcd-c-grpc-proxy"))) return GRPC_LIBRARY_PROXY;
     if (kind == GRPC_FAILOVER_OWN) return GRPC_LIBRARY_MOVES;
     if (grpc_head_get(head, GRPC_FAILOVER_FIELD).len > 0) return GRPC_LIBRARY_OWN;
-    return GRPC_LIBRARY_OTHER;
+    return is_agent(head->user_agent, "grpc-node-js/") ? GRPC_LIBRARY_NODE : GRPC_LIBRARY_OTHER;
+}
+
+bool grpc_awaits_creation(enum grpc_library library, int64_t start, bool progress_notify)
+{
+    return library == GRPC_LIBRARY_NODE && start > 0 && progress_notify;
 }

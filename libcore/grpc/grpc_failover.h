@@ -24,6 +24,7 @@ enum grpc_failover grpc_failover_of(const struct grpc_head *head);
 /* Clients by what makes them leave a member (doc/decisions/leaving-a-member.md). */
 enum grpc_library {
     GRPC_LIBRARY_OTHER,
+    GRPC_LIBRARY_NODE, /* it leaves as the others do */
     GRPC_LIBRARY_GO,
     GRPC_LIBRARY_PROXY,
     GRPC_LIBRARY_OWN,  /* our client with one endpoint */
@@ -32,5 +33,12 @@ enum grpc_library {
 
 /* Returns the library of a client of that kind, by its borrowed headers. Any thread. */
 enum grpc_library grpc_library_of(const struct grpc_head *head, enum grpc_failover kind);
+
+/* Returns whether the refusal of a watcher with these options must be followed by a response that
+ * has only `created`, and the revision before `start`. Any thread.
+ *
+ * Node's etcd3 resumes its watchers one by one. It reports a refusal, but sends the next watcher
+ * only after such a response. It also asks for progress notices for every watcher. */
+bool grpc_awaits_creation(enum grpc_library library, int64_t start, bool progress_notify);
 
 #endif

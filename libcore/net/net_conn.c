@@ -91,7 +91,7 @@ static void end_input(struct net_conn *c, int rc, const char *why)
         return;
     }
     if (rc == E_PROTO) forget_failure(c); /* an alert explains more than the reset after it */
-    (void)net__fail(c, rc, rc == E_PROTO ? why : NULL);
+    (void)net__fail(c, rc, why[0] != '\0' ? why : NULL);
 }
 
 static void deliver(struct net_conn *c, struct bytes data)
@@ -125,7 +125,7 @@ static void read_input(struct net_conn *c)
         /* A session that has failed must not be written to by the handler. */
         if (rc == E_PROTO) end_input(c, rc, em.text);
         if (got > 0) deliver(c, bytes_of(buffer, got));
-        if (rc < 0 && rc != E_PROTO && c->state == NET_OPEN) end_input(c, rc, NULL);
+        if (rc < 0 && rc != E_PROTO && c->state == NET_OPEN) end_input(c, rc, em.text);
     }
 }
 

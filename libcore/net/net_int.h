@@ -168,7 +168,7 @@ void net__tls_transmit(struct net_conn *c);
 void net__tls_transmit_last(struct net_conn *c);
 /* Reads once and decrypts into the net's read buffer. `*got` starts at 0 and may grow even if an
  * error is returned; `*more` tells that the socket may hold more. Errors: those of sock_read();
- * E_PROTO, with `em`. */
+ * E_PROTO or E_CLOSED, with `em`. */
 int net__tls_read(struct net_conn *c, size_t *got, bool *more, struct errmsg *em);
 /* Encrypts and transmits the first bytes of the parts; returns how many. */
 size_t net__tls_write(struct net_conn *c, const struct bytes *parts, size_t count);

@@ -80,6 +80,9 @@ struct node_lease_question {
     /* auth_stamp() of the version that has permitted the caller, or 0. Only for the driver: if it
      * forwards the question, and access has narrowed since, it answers E_AUTH_OLD_REVISION. */
     uint64_t auth_stamp;
+    /* With `auth_stamp`, a renewer whose right depends on the keys of the lease. The same error is
+     * the answer if the leader knows of a key that this user may not write. */
+    const struct bytes *auth_user; /* NULL: none */
 
     /* RENEW: in order; comes back when the first of them, and those behind it that need no waiting,
      * are answered, or with an error of the first. What is behind `done` may be asked again. */

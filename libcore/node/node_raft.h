@@ -18,6 +18,8 @@
 struct membership;
 struct node_raft;
 
+struct auth_live;
+
 struct node_raft_opts {
     raft_id id;
     uint32_t election_ticks; /* the election timeout */
@@ -35,6 +37,7 @@ struct node_raft_opts {
     uint64_t seed;
     struct node_ids *ids;       /* borrowed for life; shared */
     struct node_status *status; /* borrowed for life; both halves write it */
+    struct auth_live *auth;     /* borrowed for life; apply publishes there; may be NULL */
     const struct alloc *alloc;  /* usable from any thread */
     const struct log *log;
     /* For --strict-reconfig-check: gives a reference of the members as they were last applied, no

@@ -47,6 +47,13 @@ struct node__promises {
     int64_t lost_until_ns; /* until then, nothing is forwarded to `lost_id` */
 };
 
+/* What a leader knows of the entries in its log that can end a login. */
+struct node__logins {
+    raft_term term;   /* in which `index` was set */
+    raft_index index; /* no such entry follows this one */
+    bool admitted;    /* one is about to be appended */
+};
+
 /* The work that must not happen before the write `seq` is done. */
 struct node__ticket {
     uint64_t seq;
@@ -110,6 +117,7 @@ struct node_raft {
     struct node__window waiting_at;
     size_t waiting_bytes;
     struct node__promises promises;
+    struct node__logins logins;
     struct node__ticket *tickets;
     struct node__window ticket_at;
     uint64_t seq_next;
@@ -196,6 +204,11 @@ int node__own_proposal(struct node_raft *n, struct node_to_raft *note);
 int node__forwarded_proposal(struct node_raft *n, const struct raft_message *m);
 /* Replies `error` to all waiting proposals. Their outputs must be reserved. */
 void node__fail_waiting(struct node_raft *n, int error);
+
+/* Returns whether raft may take `w` after the items that this has admitted so far, and may replace
+ * its data. node__logins_proposed() must follow once those items were offered to raft. */
+bool node__logins_admit(struct node_raft *n, const struct raft_status *st, struct node__waiting *w);
+void node__logins_proposed(struct node_raft *n);
 
 /* The log. */
 void node__log_init(struct node_raft *n, const struct raft_restored *restored);

@@ -258,17 +258,34 @@ static bool refuse_unsafe_changes(struct node_raft *n, const struct raft_status 
 }
 
 /* A follower may confirm a change of members before the leader has applied it, and raft would drop
- * its client's next one. Moves such changes behind the other items, and returns their number.
- * Raft does drop one that a client of the leader had checked before the last was in force. */
-static size_t defer_conf_changes(struct node_raft *n, const struct raft_status *st)
+ * its client's next one. Raft does drop one that a client of the leader had checked before the last
+ * was in force. */
+static bool awaits_conf(const struct node_raft *n, const struct raft_status *st,
+                        const struct node__waiting *w)
+{
+    const bool outdated = w->waiter != NULL && n->switched_index <= st->applied;
+    return w->type != RAFT_ENTRY_NORMAL && !outdated && raft_applies_conf(n->core);
+}
+
+/* Moves the items that wait for the leader's apply after the others, and returns their number. */
+static size_t defer(struct node_raft *n, const struct raft_status *st)
 {
     const bool uncounted = refuse_unsafe_changes(n, st);
     size_t others_end = n->waiting_at.head;
+<<<<<<< Updated upstream
     if (!uncounted && !raft_applies_conf(n->core)) return 0;
+=======
+    if (st->state != RAFT_LEADER) return 0;
+>>>>>>> Stashed changes
     for (size_t i = others_end; i < n->waiting_at.end; i++) {
+        if (awaits_conf(n, st, &n->waiting[i]) || !node__logins_admit(n, st, &n->waiting[i]))
+            continue;
         const struct node__waiting w = n->waiting[i];
+<<<<<<< Updated upstream
         const bool outdated = !uncounted && w.waiter != NULL && n->switched_index <= st->applied;
         if (w.type != RAFT_ENTRY_NORMAL && !outdated) continue;
+=======
+>>>>>>> Stashed changes
         n->waiting[i] = n->waiting[others_end];
         n->waiting[others_end++] = w;
     }
@@ -286,7 +303,7 @@ void node__propose_waiting(struct node_raft *n)
     if (st.lead == 0 || st.transferee != 0 || node__out_reserve(n, total) < 0) return;
     if (st.lead == n->promises.lost_id && n->now_ns < n->promises.lost_until_ns) return;
     struct raft_entry *entries = alloc_new(n->alloc, total * sizeof *entries);
-    const size_t deferred = defer_conf_changes(n, &st);
+    const size_t deferred = defer(n, &st);
     while (entries != NULL && n->waiting_at.head + deferred < n->waiting_at.end) {
         const struct batch b = gather(n, &st, n->waiting_at.end - deferred, entries);
         /* No leader after all, or no memory: they wait on. */
@@ -294,6 +311,7 @@ void node__propose_waiting(struct node_raft *n)
         for (size_t i = 0; i < b.covered; i++)
             hand_on(n, &st, b.marked);
     }
+    node__logins_proposed(n);
     alloc_free(n->alloc, entries, total * sizeof *entries);
 }
 

@@ -18,6 +18,7 @@ struct origin {
     struct bytes trace_parent;
     bool needs_leader;
     enum grpc_failover failover; /* how the client can be sent to another proxy */
+    enum grpc_library library;
 };
 
 /* Copies `text` to `*space`, which it advances, and returns the copy. */

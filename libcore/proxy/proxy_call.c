@@ -302,6 +302,7 @@ static enum grpc_kind on_call(void *arg, struct grpc_call *call, const struct gr
     }
     *c = (struct call){.p = p, .method = m, .grpc = call, .bytes = bytes};
     c->origin = proxy__origin_copy(&origin, (uint8_t *)(c + 1));
+    c->origin.library = grpc_library_of(head, grpc_failover_of(head));
     if (is_one_step(p, m)) c->origin.failover = grpc_failover_of(head);
     buf_init(&c->request, p->alloc, UINT32_MAX);
     list_init(&c->turn);

@@ -51,8 +51,14 @@ static void watcher_end(struct watcher *w, struct notice n)
     } else {
         (void)map_u64_remove(&s->watchers, (uint64_t)w->id);
     }
-    watcher_free(w);
     proxy__stream_notify(s, &n);
+    if (n.created &&
+        grpc_awaits_creation(s->call->origin.library, w->from_now ? 0 : w->next, w->progress)) {
+        n = (struct notice){.header = s->header, .id = WATCH_NO_ID, .created = true};
+        n.header.revision = w->next - 1;
+        proxy__stream_notify(s, &n);
+    }
+    watcher_free(w);
     proxy__defer(s->hub->p, &s->job);
 }
 

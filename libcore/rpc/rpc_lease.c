@@ -120,7 +120,7 @@ static struct keepalive *keepalive_new(struct rpc_call *c)
     return k;
 }
 
-/* Returns false unless the leader knows of a loss of access that the caller's check did not. */
+/* Returns false unless the leader knows of a change that the caller's check did not. */
 static bool catches_up(struct rpc_call *c, void (*resume)(struct rpc_call *c))
 {
     const struct rpc_member *m = c->t->member;
@@ -192,6 +192,7 @@ static void ask(struct keepalive *k)
 {
     int restricted = rpc__restricted(k->c);
     k->q.auth_stamp = k->caught_up ? 0 : rpc__auth_stamp(k->c->t);
+    k->q.auth_user = restricted > 0 ? &k->c->id.who.user : NULL;
     k->unchecked = 0;
     k->q.inspect = rpc__inspect_renewals;
     if (restricted < 0) {

@@ -177,7 +177,8 @@ static struct rpc_watcher *watcher_new(const struct rpc_thread *t,
     return w;
 }
 
-static void refuse(struct watch_call *s, const char *reason)
+static int refuse(struct watch_call *s, const Etcdserverpb__WatchCreateRequest *q,
+                  const char *reason)
 {
     const struct rpc_member *m = s->c->t->member;
     (void)rpc__watch_say(s, &(struct watch_head){.revision = mvcc_revision(m->mvcc),
@@ -185,6 +186,10 @@ static void refuse(struct watch_call *s, const char *reason)
                                                  .created = true,
                                                  .canceled = true,
                                                  .reason = reason});
+    if (!grpc_awaits_creation(s->c->failover.library, q->start_revision, q->progress_notify))
+        return 0;
+    return rpc__watch_say(s, &(struct watch_head){
+                                 .revision = q->start_revision - 1, .id = INVALID_ID, .created = true});
 }
 
 static bool range_is_empty(const struct rpc_watcher *w)
@@ -237,14 +242,9 @@ static int add(struct watch_call *s, struct rpc_watcher *w)
 static int create(struct watch_call *s, const Etcdserverpb__WatchCreateRequest *q)
 {
     const struct rpc_thread *t = s->c->t;
-    if (q->start_revision < 0) {
-        refuse(s, err_text(E_COMPACTED));
-        return 0;
-    }
-    if (!s->c->unshed && rpc__sheds(t, RPC_SHED_LARGE)) {
-        refuse(s, err_text(E_MEMORY_LIMIT));
-        return 0;
-    }
+    if (q->start_revision < 0) return refuse(s, q, err_text(E_COMPACTED));
+    if (!s->c->unshed && rpc__sheds(t, RPC_SHED_LARGE))
+        return refuse(s, q, err_text(E_MEMORY_LIMIT));
     struct rpc_watcher *w = watcher_new(t, q);
     if (w == NULL) return E_NOMEM;
     const char *reason = NULL;
@@ -258,8 +258,7 @@ static int create(struct watch_call *s, const Etcdserverpb__WatchCreateRequest *
     } else if (!choose_id(s, q->watch_id, &w->id)) {
         reason = "mvcc: duplicate watch ID provided on the WatchStream";
     }
-    int rc = reason != NULL ? 0 : add(s, w);
-    if (reason != NULL) refuse(s, reason);
+    int rc = reason != NULL ? refuse(s, q, reason) : add(s, w);
     bool added = w->w.stream != NULL;
     if (!added) alloc_free(t->alloc, w, w->bytes);
     return rc;

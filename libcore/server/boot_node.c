@@ -71,6 +71,7 @@ static int raft_new_half(struct server *s, struct start *st, struct errmsg *em)
                  .members_arg = s,
                  .ids = &s->ids,
                  .status = &s->status,
+                 .auth = s->auth.shared.live,
                  .alloc = s->alloc,
                  .log = s->log,
                  .wal_path = s->dir.wal,

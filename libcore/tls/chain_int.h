@@ -26,6 +26,7 @@ struct tls_verdict {
     int error;     /* X509_V_OK, or the X509_V_ERR_... that selects the alert */
     X509 *culprit; /* on an error: one of the given certificates */
     struct errmsg reason;
+    const X509 *root; /* without an error: the trusted end of the path; one of the given ones */
     /* Without an error: the soonest expiry in the path, or INT64_MAX. Our own root does not count,
      * nor does a short-lived certificate before the last tenth of its life. */
     int64_t expires_s;

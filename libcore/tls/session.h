@@ -37,11 +37,12 @@ int tls_session_handshake(struct tls_session *s, struct errmsg *em);
  * names, which live as long as the session. */
 const struct tls_names *tls_session_unconfirmed_names(const struct tls_session *s);
 
-/* Decrypts the next record into `out`. Returns 0 with `*got` > 0; otherwise as the handshake. */
+/* Decrypts the next record into `out`. Returns 0 with `*got` > 0; otherwise as the handshake, or
+ * E_CLOSED with the reason in `em` if reloaded files reject the other side's certificate. */
 int tls_session_read(struct tls_session *s, uint8_t *out, size_t cap, size_t *got,
                      struct errmsg *em);
 
-/* Encrypts and writes all of `data`, which is not empty. Errors: E_PROTO. */
+/* Encrypts and writes all of `data`, which is not empty. Errors: E_PROTO; E_CLOSED as above. */
 int tls_session_write(struct tls_session *s, struct bytes data, struct errmsg *em);
 
 /* Writes the notice that nothing follows. Only for a session that has not failed. */

@@ -2,9 +2,9 @@
  *
  * A context holds the rules for one side of one kind of connection, and the most recently loaded
  * files. Sessions are never resumed, so every new connection is verified against the current CA and
- * CRL. A reloaded CRL also fails the next read or write of an open connection that it revokes.
- * Certificates are validated by the rules of Go's crypto/x509, so that a certificate that works
- * with upstream etcd works here. */
+ * CRL. A reload also fails the next read or write of an open connection whose certificate it
+ * revokes, or whose CA it removes. Certificates are validated by the rules of Go's crypto/x509, so
+ * that a certificate that works with upstream etcd works here. */
 #ifndef TLS_TLS_H
 #define TLS_TLS_H
 

@@ -354,5 +354,7 @@ void tls__verify_chain(const struct tls_chain_opts *o, struct tls_verdict *out)
     bool accepted = take_presented(&s) && check_alone(&s, leaf, RANK_FINAL) &&
                     (tls__position(o->roots, leaf) >= 0 ? check_path(&s) : find_path(&s));
     ASSERT(accepted || s.rank != RANK_NONE);
-    if (accepted) *out = (struct tls_verdict){.error = X509_V_OK, .expires_s = path_expires_s(&s)};
+    if (!accepted) return;
+    *out = (struct tls_verdict){
+        .error = X509_V_OK, .root = s.path[s.count - 1], .expires_s = path_expires_s(&s)};
 }

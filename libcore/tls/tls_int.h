@@ -55,11 +55,12 @@ struct tls_session {
     bool verified;              /* the other side's certificate was accepted */
     unsigned char *common_name; /* OpenSSL's memory, or NULL */
     size_t common_name_len;
-    /* With a CRL file, once `verified`: what it takes to verify again with later lists. */
+    /* With a CA or CRL file, once `verified`: what it takes to verify again with later files. */
     STACK_OF(X509) * presented;
+    const X509 *root; /* in `presented` or `files` */
     time_t verified_s;
-    uint64_t checked_serial; /* of the files whose lists do not revoke it */
-    bool revoked;
+    uint64_t checked_serial;  /* of the files that it was last checked against */
+    bool rejected;            /* by those files */
     struct tls_client client; /* of a server, once `verified` */
     bool arrived;             /* `client` is in the context */
 };
@@ -141,9 +142,9 @@ int tls__read_system_roots(STACK_OF(X509) * *out, struct errmsg *em);
 
 /* Verifies the other side's chain for the session `s`; returns whether it is accepted. */
 bool tls__verify(struct tls_session *s, X509_STORE_CTX *store);
-/* Verifies the session's certificate against the CRLs in force, unless that has been done.
- * Errors: E_PROTO it is revoked, with the reason in `em`. */
-int tls__check_revoked(struct tls_session *s, struct errmsg *em);
+/* Verifies the session's certificate against the CAs and CRLs in force, unless that has been done.
+ * Errors: E_CLOSED it is no longer accepted, with the reason in `em`. */
+int tls__check_again(struct tls_session *s, struct errmsg *em);
 /* Fills in all but `file` and `index`. */
 void tls__describe(const X509 *cert, struct tls_certificate *out);
 

@@ -208,7 +208,7 @@ const struct tls_names *tls_session_unconfirmed_names(const struct tls_session *
 int tls_session_read(struct tls_session *s, uint8_t *out, size_t cap, size_t *got,
                      struct errmsg *em)
 {
-    if (tls__check_revoked(s, em) < 0) return E_PROTO;
+    if (tls__check_again(s, em) < 0) return E_CLOSED;
     s->starved = s->alerted = false;
     int rc = SSL_read_ex(s->ssl, out, cap, got) == 1 ? 0 : failure(s, em);
     if (!s->alerted || (rc != 0 && rc != E_AGAIN)) return rc;
@@ -221,7 +221,7 @@ int tls_session_read(struct tls_session *s, uint8_t *out, size_t cap, size_t *go
 int tls_session_write(struct tls_session *s, struct bytes data, struct errmsg *em)
 {
     size_t done = 0;
-    if (tls__check_revoked(s, em) < 0) return E_PROTO;
+    if (tls__check_again(s, em) < 0) return E_CLOSED;
     if (SSL_write_ex(s->ssl, data.data, data.len, &done) == 1) return 0;
     explain(s, em);
     return E_PROTO;

@@ -169,7 +169,8 @@ static int check_names(struct tls_session *s, const X509 *leaf)
 
 static int keep_presented(struct tls_session *s, STACK_OF(X509) * presented)
 {
-    if (!tls__is_set(s->opts->crl_file) || s->presented != NULL) return X509_V_OK;
+    const bool may_change = tls__is_set(s->opts->ca_file) || tls__is_set(s->opts->crl_file);
+    if (!may_change || s->presented != NULL) return X509_V_OK;
     s->presented = X509_chain_up_ref(presented);
     return s->presented != NULL ? X509_V_OK : X509_V_ERR_OUT_OF_MEM;
 }
@@ -188,6 +189,7 @@ bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
         verdict.error = take_common_name(s, leaf);
         if (verdict.error == X509_V_OK) verdict.error = check_names(s, leaf);
         if (verdict.error == X509_V_OK) verdict.error = keep_presented(s, presented);
+        s->root = verdict.root;
         verdict.culprit = leaf;
         verdict.reason = *s->refusal;
     }
@@ -201,35 +203,62 @@ bool tls__verify(struct tls_session *s, X509_STORE_CTX *store)
     return s->verified;
 }
 
-/* --- later revocations ------------------------------------------------------------------------ */
+/* --- later files ------------------------------------------------------------------------------ */
 
-/* The roots and the time are those of the handshake, so that a connection outlasts the expiry of
- * its certificate and the replacement of its CA. */
-static void verify_again(struct tls_session *s, const struct tls_files *now)
+/* A file with a damaged certificate may be half written, so it does not show that a CA is gone. */
+static bool lacks_root(const struct tls_session *s, const struct tls_files *f)
+{
+    return f->trusted != NULL && f->gaps[TLS_PART_TRUST] == 0 &&
+           tls__position(f->roots, s->root) < 0;
+}
+
+/* The time is that of the handshake, so that a connection outlasts the expiry of its certificate.
+ * A CA that has been issued again for the same key may be valid only since then. */
+static void check_with_roots(const struct tls_session *s, const struct tls_files *f,
+                             struct tls_verdict *out)
+{
+    struct tls_verdict today;
+    check_chain(chain_opts(f, s->opts, s->presented, s->verified_s), out);
+    if (out->error == X509_V_OK) return;
+    check_chain(chain_opts(f, s->opts, s->presented, time(NULL)), &today);
+    if (today.error == X509_V_OK) *out = today;
+}
+
+static void check_with_lists(const struct tls_session *s, const struct tls_files *f,
+                             struct tls_verdict *out)
 {
     struct tls_chain_opts chain = chain_opts(s->files, s->opts, s->presented, s->verified_s);
-    struct tls_verdict verdict = {.error = X509_V_OK};
+    chain.crls = f->crls;
+    *out = (struct tls_verdict){.error = X509_V_OK};
+    if (tls__may_be_revoked(&chain)) check_chain(chain, out);
+}
+
+static void verify_again(struct tls_session *s, const struct tls_files *now)
+{
+    struct tls_verdict verdict;
     struct errmsg why;
-    chain.crls = now->crls;
-    if (tls__may_be_revoked(&chain)) check_chain(chain, &verdict);
+    const bool orphaned = lacks_root(s, now);
+    (orphaned ? check_with_roots : check_with_lists)(s, now, &verdict);
     s->checked_serial = now->serial;
-    s->revoked = verdict.error != X509_V_OK;
-    if (!s->revoked || s->opts->log == NULL) return;
+    s->rejected = verdict.error != X509_V_OK;
+    if (!s->rejected || s->opts->log == NULL) return;
     explain(verdict.reason.text, verdict.culprit, &why);
-    LOG(s->opts->log, LOG_WARN, "closing a connection whose certificate has been revoked",
+    LOG(s->opts->log, LOG_WARN,
+        orphaned ? "closing a connection whose CA is no longer trusted"
+                 : "closing a connection whose certificate has been revoked",
         LOGF_STR("host", s->host), LOGF_STR("error", why.text));
 }
 
-int tls__check_revoked(struct tls_session *s, struct errmsg *em)
+int tls__check_again(struct tls_session *s, struct errmsg *em)
 {
     if (s->presented == NULL) return 0;
-    if (!s->revoked && s->checked_serial != atomic_load(&s->context->serial)) {
+    if (!s->rejected && s->checked_serial != atomic_load(&s->context->serial)) {
         struct tls_files *now = NULL;
         const int rc = tls__files_get(s->context, &now, em);
         ASSERT(rc == 0); /* the session's own files were loaded */
         verify_again(s, now);
         tls__files_unref(now);
     }
-    if (s->revoked) errmsg_set(em, "tls: the other side's certificate has been revoked");
-    return s->revoked ? E_PROTO : 0;
+    if (s->rejected) errmsg_set(em, "tls: the other side's certificate is no longer accepted");
+    return s->rejected ? E_CLOSED : 0;
 }

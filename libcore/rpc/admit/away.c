@@ -60,9 +60,15 @@ bool rpc__lease_keys_belong_elsewhere(const struct rpc_call *c)
 
 /* --- clients that have no other member -------------------------------------------------------- */
 
+static bool repeats_calls(enum grpc_library library)
+{
+    return library == GRPC_LIBRARY_GO || library == GRPC_LIBRARY_PROXY ||
+           library == GRPC_LIBRARY_OWN;
+}
+
 bool rpc__away_counts(enum grpc_library library, const struct rpc_method *m)
 {
-    return library != GRPC_LIBRARY_OTHER && library != GRPC_LIBRARY_MOVES && m->kind != GRPC_BIDI;
+    return repeats_calls(library) && m->kind != GRPC_BIDI;
 }
 
 static bool is_write(const struct rpc_method *m)
@@ -143,8 +149,7 @@ void rpc__away_refuse(const struct rpc_thread *t, struct grpc_call *call,
     } else if (library == GRPC_LIBRARY_GO && m->kind == GRPC_UNARY) {
         grpc_conn_see_off(conn);
         grpc_call_finish(call, GRPC_UNAVAILABLE, bytes_str(GRPC_FAILOVER_GO_TEXT));
-    } else if (library == GRPC_LIBRARY_PROXY ||
-               (library != GRPC_LIBRARY_OTHER && m->kind == GRPC_BIDI)) {
+    } else if (library == GRPC_LIBRARY_PROXY || (repeats_calls(library) && m->kind == GRPC_BIDI)) {
         rpc__away_dismiss(call, library); /* these clients repeat such a call themselves */
     } else {
         turn_away(t, call);

@@ -40,6 +40,7 @@ enum { RESPONSE_BODY = 2, STATUS_REVISION = 3 };
 enum {
     TOKEN_LETTERS = 16,
     DESCRIPTION_BYTES_MAX = 512,
+    EMPTY_LOGINS_PER_SECOND = 1, /* that are logged */
     /* Of a request that waits for the pool, which bounds the memory of a full queue. */
     QUEUED_BYTES_MAX = 64 * 1024
 };
@@ -109,12 +110,23 @@ static void log_change(struct rpc_call *c, const struct pb_field *request)
     buf_deinit(&text);
 }
 
+/* The leader takes the caller's name off an entry if the login may have ended on the entry's way
+ * (node/node_raft_logins.c). Apply also uses E_USER_EMPTY for a UserAdd without a name. */
+static int explain_missing_user(struct rpc_call *c)
+{
+    const struct pb_field request = proposed(c);
+    const bool unnamed = request.number == RAFT_USER_ADD && pb_last(request.data, 1).len == 0;
+    if (unnamed || c->id.who.user.len == 0) return E_USER_EMPTY;
+    const int rc = rpc__identify(c);
+    return rc < 0 ? rc : E_AUTH_OLD_REVISION;
+}
+
 /* Returns the error of an applied request; without one, starts the response with its header. */
 static int begin_response(struct rpc_call *c)
 {
     const struct apply_result *r = c->job.wait.result;
     int rc = c->job.wait.rc < 0 ? c->job.wait.rc : r->error;
-    if (rc < 0) return rc;
+    if (rc < 0) return rc == E_USER_EMPTY ? explain_missing_user(c) : rc;
     const struct rpc_header header = rpc__header(c->t, r->revision);
     buf_reset(&c->t->out);
     return rpc__header_put(&header, &c->t->out);
@@ -312,7 +324,9 @@ struct password_job {
     char *password; /* in `request` */
     size_t password_len;
     struct auth *version;         /* of a login: holds `user` */
-    const struct auth_user *user; /* of a login: verify its hash; NULL: compute `hash` */
+    const struct auth_user *user; /* of a login */
+    struct bytes verified;        /* the hash that the pool verifies, unless `hashes` */
+    bool hashes;                  /* the pool computes `hash` */
     char hash[LOGIN_HASH_BYTES_MAX];
     char token_prefix[TOKEN_LETTERS + 1];
     bool sets_password; /* a UserChangePassword has a password or a hash */
@@ -363,8 +377,8 @@ static void job_run(struct login_job *job, int rc)
     struct bytes password = bytes_of(j->password, j->password_len);
     if (rc == 0 && atomic_load(&c->job.unwanted)) rc = E_CANCELED;
     if (rc == 0) {
-        rc = j->user != NULL ? login_verify(j->user->hash, password)
-                             : login_hash(&c->t->member->auth->hash, password, j->hash);
+        rc = j->hashes ? login_hash(&c->t->member->auth->hash, password, j->hash)
+                       : login_verify(j->verified, password);
     }
     c->job.wait.rc = rc;
     loop_post(c->job.wait.loop, &c->job.wait.task);
@@ -405,6 +419,27 @@ static void password_set(struct rpc_call *c)
     }
 }
 
+static bool adds_user(const struct password_job *j)
+{
+    return j->request->descriptor == &etcdserverpb__auth_user_add_request__descriptor;
+}
+
+/* Returns the field `hashedPassword` of a UserAdd or UserChangePassword. */
+static char **hash_field(const struct password_job *j)
+{
+    return adds_user(j)
+               ? &((Etcdserverpb__AuthUserAddRequest *)j->request)->hashedpassword
+               : &((Etcdserverpb__AuthUserChangePasswordRequest *)j->request)->hashedpassword;
+}
+
+static void propose_password(struct rpc_call *c)
+{
+    const struct password_job *j = c->state;
+    const bool adds = adds_user(j);
+    rpc__propose(c, RPC_ASK_PROPOSE, adds ? RAFT_USER_ADD : RAFT_USER_CHANGE_PASSWORD, j->request,
+                 adds ? applied : password_set);
+}
+
 static void hashed(struct rpc_call *c)
 {
     struct password_job *j = c->state;
@@ -415,15 +450,61 @@ static void hashed(struct rpc_call *c)
     }
     (void)sodium_bin2base64(text, sizeof text, (const uint8_t *)j->hash, strlen(j->hash),
                             sodium_base64_VARIANT_ORIGINAL);
-    if (j->password_len > 0) sodium_memzero(j->password, j->password_len);
-    bool is_add = j->request->descriptor == &etcdserverpb__auth_user_add_request__descriptor;
-    if (is_add) {
-        ((Etcdserverpb__AuthUserAddRequest *)j->request)->hashedpassword = text;
+    sodium_memzero(j->password, j->password_len);
+    *hash_field(j) = text;
+    propose_password(c);
+}
+
+static void refuse_empty_root(struct rpc_call *c)
+{
+    rpc__fail_text(c, GRPC_INVALID_ARGUMENT,
+                   "etcdserver: root cannot have an empty password; give a password, or add root "
+                   "with --no-password");
+}
+
+static void root_hash_tried(struct rpc_call *c)
+{
+    if (c->job.wait.rc == E_AUTH_FAILED) {
+        propose_password(c);
+    } else if (c->job.wait.rc < 0) {
+        rpc__fail(c, c->job.wait.rc);
     } else {
-        ((Etcdserverpb__AuthUserChangePasswordRequest *)j->request)->hashedpassword = text;
+        refuse_empty_root(c);
     }
-    rpc__propose(c, RPC_ASK_PROPOSE, is_add ? RAFT_USER_ADD : RAFT_USER_CHANGE_PASSWORD, j->request,
-                 is_add ? applied : password_set);
+}
+
+/* Tries the empty password on the client's hash. The hash names its own cost, so only a caller who
+ * may set it gets that time. */
+static void try_root_hash(struct rpc_call *c)
+{
+    struct password_job *j = c->state;
+    buf_reset(&c->t->out);
+    int rc = rpc__permit_root(c);
+    if (rc == 0) rc = text_get_base64(&c->t->out, bytes_str(*hash_field(j)));
+    if (rc == 0) j->verified = arena_copy(&j->arena, buf_bytes(&c->t->out));
+    if (rc == 0 && j->verified.data == NULL) rc = E_NOMEM;
+    if (rc < 0) {
+        rpc__fail(c, rc);
+    } else {
+        job_submit(c, root_hash_tried);
+    }
+}
+
+/* Without a password, the client's hash is stored. An empty hash matches no password, on upstream's
+ * members too. */
+static void set_password(struct rpc_call *c, const char *user)
+{
+    struct password_job *j = c->state;
+    j->hashes = j->password_len > 0;
+    if (j->hashes) {
+        job_submit(c, hashed);
+    } else if (!bytes_eq(bytes_str(user), AUTH_ROOT)) {
+        propose_password(c);
+    } else if (**hash_field(j) != '\0') {
+        try_root_hash(c);
+    } else {
+        refuse_empty_root(c);
+    }
 }
 
 /* Checks a hash that the client has computed; "" is none. On false, the call has failed. */
@@ -456,22 +537,9 @@ void rpc__auth_user_add(struct rpc_call *c, struct bytes msg)
     if (q->options != NULL && q->options->no_password) {
         /* Upstream writes the unused password to the WAL. */
         if (q->password[0] != '\0') q->password[0] = '\0';
-    } else if (!accepts_hash(c, q->hashedpassword)) {
-        return;
-    } else if (q->hashedpassword[0] == '\0') {
-        job_submit(c, hashed);
-        return;
-    }
-    rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_ADD, &q->base, applied);
-}
-
-static void change_password(struct rpc_call *c)
-{
-    struct password_job *j = c->state;
-    if (j->password_len > 0) {
-        job_submit(c, hashed);
-    } else {
-        rpc__propose(c, RPC_ASK_PROPOSE, RAFT_USER_CHANGE_PASSWORD, j->request, password_set);
+        propose_password(c);
+    } else if (accepts_hash(c, q->hashedpassword)) {
+        set_password(c, q->name);
     }
 }
 
@@ -486,11 +554,10 @@ static void check_again(struct rpc_call *c)
     } else if (drops_password(j, j->version)) {
         rpc__fail_text(c, GRPC_FAILED_PRECONDITION, TAKES_NO_PASSWORD);
     } else {
-        change_password(c);
+        set_password(c, ((const Etcdserverpb__AuthUserChangePasswordRequest *)j->request)->name);
     }
 }
 
-/* Without a password, the client's own hash is stored. */
 void rpc__auth_user_change_password(struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_member *m = c->t->member;
@@ -503,7 +570,7 @@ void rpc__auth_user_change_password(struct rpc_call *c, struct bytes msg)
     if (drops_password(j, j->version)) {
         rpc__ask(c, RPC_ASK_READ, NULL, m->next_request_id(m->arg), check_again);
     } else {
-        change_password(c);
+        set_password(c, q->name);
     }
 }
 
@@ -595,6 +662,17 @@ static void log_in_locally(struct rpc_call *c)
     }
 }
 
+static void log_empty_login(struct rpc_call *c)
+{
+    struct log_limit *limit = &c->t->member->auth->empty_logins;
+    if (!rpc__may_log(c->t, limit, EMPTY_LOGINS_PER_SECOND)) return;
+    const struct rpc_caller_text caller = rpc__caller_text(c);
+    LOG(c->t->member->log, LOG_ERROR, "root has logged in with an empty password",
+        LOGF_STR("remote", caller.remote),
+        LOGF_STR("advice", "anybody can do that; set a password with `etcd-ctl user passwd root`"),
+        LOGF_UINT("suppressed", log_limit_take_suppressed(limit)));
+}
+
 static void verified(struct rpc_call *c)
 {
     static const char LETTERS[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -603,6 +681,7 @@ static void verified(struct rpc_call *c)
         rpc__fail(c, c->job.wait.rc);
         return;
     }
+    if (j->password_len == 0) log_empty_login(c);
     const bool local = logs_in_locally(c);
     const bool simple = local || c->t->member->auth->token_kind == LOGIN_TOKEN_SIMPLE;
     for (size_t i = 0; simple && i < TOKEN_LETTERS; i++) {
@@ -632,9 +711,12 @@ static void verify(struct rpc_call *c)
     if (rc == 0 && !auth_enabled(j->version)) rc = E_AUTH_NOT_ENABLED;
     if (rc == 0 && j->user == NULL) rc = E_AUTH_FAILED;
     if (rc == 0 && j->user->no_password) rc = E_NO_PASSWORD_USER;
+    /* Other servers store the hash of an empty password. Root needs it in order to set another. */
+    if (rc == 0 && j->password_len == 0 && !bytes_eq(j->user->name, AUTH_ROOT)) rc = E_AUTH_FAILED;
     if (rc < 0) {
         rpc__fail(c, rc);
     } else {
+        j->verified = j->user->hash;
         job_submit(c, verified);
     }
 }

@@ -37,6 +37,7 @@ struct rpc_auth {
     int64_t jwt_ttl_ns;
     struct log_limit denials;
     struct log_limit changes;
+    struct log_limit empty_logins;
 };
 
 #endif

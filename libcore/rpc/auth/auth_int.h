@@ -9,6 +9,7 @@
 #include "rpc/auth/auth.h"
 
 struct rpc_call;
+struct rpc_login;
 struct rpc_thread;
 
 /* What a method demands while authentication is enabled. */
@@ -22,10 +23,11 @@ enum rpc_rule {
 
 /* A call's part. */
 struct rpc_identity {
-    struct auth_caller who; /* zero for an anonymous caller */
-    struct buf name;        /* holds `who.user` */
-    uint64_t version;       /* the thread's `version_count` when this was resolved; 0: never */
-    uint64_t checked_at;    /* `auth_revision` of struct rpc_local_opts */
+    struct auth_caller who;  /* zero for an anonymous caller */
+    struct buf name;         /* holds `who.user` */
+    uint64_t version;        /* the thread's `version_count` when this was resolved; 0: never */
+    uint64_t checked_at;     /* `auth_revision` of struct rpc_local_opts */
+    struct rpc_login *login; /* as in struct rpc_local_opts; void once the client has gone */
     int error;
     int refusal; /* the gate fails the call with it */
     enum rpc_state admitted_in;
@@ -53,6 +55,9 @@ void rpc__auth_deinit(struct rpc_thread *t);
  * time, since it may have expired. Errors: E_INVALID_AUTH_TOKEN, E_NOMEM; E_AUTH_OLD_REVISION or
  * E_USER_EMPTY for a JWT that may stand for another password. */
 int rpc__identify(struct rpc_call *c);
+
+/* Returns whether `login` stands for its token in the thread's version, which must exist. */
+bool rpc__login_holds(const struct rpc_thread *t, const struct rpc_login *login);
 
 /* Returns the wall clock in nanoseconds. */
 int64_t rpc__wall_ns(const struct rpc_thread *t);

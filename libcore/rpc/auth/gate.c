@@ -200,7 +200,7 @@ static bool waits_without_auth(const struct rpc_call *c)
 
 /* Returns whether apply would accept the request from a caller whose access has ended unknown to
  * this member. It does not check who compacts, changes alarms, or grants or revokes a lease without
- * keys, and takes the token of a root whatever its revision. */
+ * keys, and takes a root whatever its revision. */
 static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
 {
     const struct rpc_method *m = c->method;
@@ -210,7 +210,7 @@ static bool apply_trusts_caller(const struct rpc_call *c, struct bytes msg)
         return true;
     if (m->handle == rpc__lease_grant || m->handle == rpc__lease_revoke)
         return c->token.data != NULL || (!enabled(c) && waits_without_auth(c));
-    if (c->token.data == NULL || m->handle == rpc__kv_put || m->handle == rpc__kv_delete_range)
+    if (c->id.who.user.len == 0 || m->handle == rpc__kv_put || m->handle == rpc__kv_delete_range)
         return false;
     return enabled(c) && m->rule == RPC_RULE_APPLY && m->handle != rpc__auth_status;
 }

@@ -9,6 +9,7 @@
 #include "base/map.h"
 #include "health/lineage.h"
 #include "rpc/rpc_http.h"
+#include "rpc/transport/local.h"
 
 enum {
     JWT_CACHE_SLOTS = 1024,
@@ -96,8 +97,8 @@ static int check_revision(struct rpc_call *c)
     if (who->revision >= current)
         return who->revision > current && c->id.caught_up ? E_AUTH_OLD_REVISION : 0;
     if (who->revision == 0) return E_USER_EMPTY;
-    const struct auth_user *u = auth_user_find(version, buf_bytes(&c->id.name));
-    if (u == NULL || who->revision < u->password_revision) return E_AUTH_OLD_REVISION;
+    who->user = buf_bytes(&c->id.name);
+    if (!auth_login_holds(version, who)) return E_AUTH_OLD_REVISION;
     if (c->id.for_watch) who->revision = current;
     return 0;
 }
@@ -165,6 +166,24 @@ static int resolve_token(struct rpc_call *c)
     return E_INVALID_AUTH_TOKEN;
 }
 
+bool rpc__login_holds(const struct rpc_thread *t, const struct rpc_login *login)
+{
+    const struct auth_caller who = {buf_bytes(&login->user), login->revision};
+    return login->admitted && auth_login_holds(t->auth.version, &who);
+}
+
+static int resolve_login(struct rpc_call *c)
+{
+    struct rpc_login *login = c->call != NULL ? c->id.login : NULL;
+    if (login != NULL && rpc__login_holds(c->t, login))
+        return buf_put_bytes(&c->id.name, buf_bytes(&login->user));
+    const int rc = resolve_token(c);
+    if (rc < 0 || login == NULL) return rc;
+    buf_reset(&login->user);
+    login->revision = c->id.who.revision;
+    return buf_put_bytes(&login->user, buf_bytes(&c->id.name));
+}
+
 /* Tokens are ignored while authentication is disabled; a CommonName is not, as upstream has it.
  * A verified certificate without one is a caller that has a revision, and no name or rights. */
 static int resolve(struct rpc_call *c)
@@ -177,7 +196,7 @@ static int resolve(struct rpc_call *c)
     if (c->id.name.alloc == NULL) buf_init(&c->id.name, c->t->alloc, NAME_BYTES_MAX);
     buf_reset(&c->id.name);
     c->id.who.revision = c->id.checked_at != 0 ? c->id.checked_at : auth_revision(version);
-    int rc = has_token ? resolve_token(c) : buf_put_bytes(&c->id.name, name);
+    int rc = has_token ? resolve_login(c) : buf_put_bytes(&c->id.name, name);
     c->id.who.user = buf_bytes(&c->id.name);
     /* The log of denials names the user of a genuine token. */
     if (rc < 0 && rc != E_AUTH_OLD_REVISION) c->id.who = (struct auth_caller){.revision = 0};

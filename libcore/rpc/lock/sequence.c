@@ -11,7 +11,9 @@ enum {
     /* A few copies of one request or response, whose size was limited when it arrived. */
     MEMORY_BYTES_MAX = INT32_MAX,
     /* Each try waits for a leader up to the request timeout, so three outlast an election. */
-    TRIES_MAX = 3
+    TRIES_MAX = 3,
+    /* A try loses only to a change of users that is committed while the try is on its way. */
+    OUTDATED_TRIES_MAX = 100
 };
 
 static void sequence_free(struct rpc_sequence *seq)
@@ -22,6 +24,7 @@ static void sequence_free(struct rpc_sequence *seq)
     buf_deinit(&seq->request);
     buf_deinit(&seq->response);
     buf_deinit(&seq->leader_key);
+    buf_deinit(&seq->login.user);
     arena_deinit(&seq->decoded);
     arena_deinit(&seq->arena);
     alloc_free(seq->t->alloc, seq, sizeof *seq);
@@ -57,6 +60,7 @@ struct rpc_sequence *rpc__sequence_new(struct rpc_call *c, ProtobufCBinaryData n
     buf_init(&seq->request, alloc, MEMORY_BYTES_MAX);
     buf_init(&seq->response, alloc, MEMORY_BYTES_MAX);
     buf_init(&seq->leader_key, alloc, MEMORY_BYTES_MAX);
+    buf_init(&seq->login.user, alloc, MEMORY_BYTES_MAX);
     lock_search_init(&seq->search, alloc);
     if (keep(seq, &seq->metadata.token) && keep(seq, &seq->metadata.traceparent) &&
         keep(seq, &seq->common_name) && keep(seq, &seq->name) && keep(seq, &seq->value) &&
@@ -174,12 +178,13 @@ static void step_failed_rc(struct rpc_sequence *seq, int rc)
     step_failed(seq, err_grpc_code(rc), bytes_str(err_text(rc)));
 }
 
-int rpc__sequence_call(const struct rpc_sequence *seq, size_t method, void (*on_ready)(void *arg),
+int rpc__sequence_call(struct rpc_sequence *seq, size_t method, void (*on_ready)(void *arg),
                        void *arg, struct rpc_local **out)
 {
     const struct rpc_local_opts opts = {.method = method,
                                         .metadata = seq->metadata,
                                         .common_name = seq->common_name,
+                                        .login = &seq->login,
                                         .address = bytes_str(seq->address),
                                         .unshed = seq->unshed,
                                         .on_ready = on_ready,
@@ -212,6 +217,20 @@ static void send_away(struct rpc_sequence *seq)
     sequence_free(seq);
 }
 
+/* A step that a change of users has overtaken has had no effect, and its caller may be unaffected. */
+static bool is_outdated(const struct rpc_sequence *seq, struct bytes text)
+{
+    if (!seq->login.admitted || !bytes_eq(text, bytes_str(err_text(E_AUTH_OLD_REVISION))))
+        return false;
+    return seq->metadata.token.data == NULL || rpc__login_holds(seq->t, &seq->login);
+}
+
+static unsigned tries_max(const struct rpc_sequence *seq, const struct rpc_local_status *status)
+{
+    if (is_outdated(seq, status->text)) return OUTDATED_TRIES_MAX;
+    return is_passing(status->code) && seq->step->repeatable ? TRIES_MAX : 1;
+}
+
 /* The response of a unary call replaces that call, and a watch ends only with an error. */
 static void call_ended(struct rpc_sequence *seq)
 {
@@ -219,7 +238,7 @@ static void call_ended(struct rpc_sequence *seq)
     ASSERT(status.code != GRPC_OK);
     if (status.refused) {
         send_away(seq);
-    } else if (is_passing(status.code) && seq->step->repeatable && seq->tries < TRIES_MAX) {
+    } else if (seq->tries < tries_max(seq, &status)) {
         send_request(seq);
     } else {
         step_failed(seq, status.code, status.text);
@@ -253,6 +272,7 @@ static void on_step_ready(void *arg)
     }
     rpc_local_wake(seq->call);
     seq->current = response;
+    seq->login.admitted = true;
     seq->step->on_response(seq, response);
 }
 

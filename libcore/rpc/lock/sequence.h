@@ -8,7 +8,8 @@
  *
  * A handler cannot block its I/O thread. A sequence therefore makes one call at a time, and names
  * the step that continues with the response. The calls carry the client's token and CommonName, and
- * so have the client's permissions.
+ * so have the client's permissions. After the first response, the token need not stay valid
+ * (struct rpc_login).
  *
  * If the client leaves or a step fails, its key would block all later claims. A sequence can
  * therefore outlive the client's connection and permissions, in order to delete a key that it
@@ -52,6 +53,7 @@ struct rpc_sequence {
     struct rpc_call *c; /* NULL once the client's call is freed */
     struct rpc_metadata metadata;
     struct bytes common_name;
+    struct rpc_login login;
     char address[RPC_REMOTE_BYTES_MAX]; /* of the client */
     struct arena arena;                 /* lives as long as the sequence */
 
@@ -113,7 +115,7 @@ void rpc__sequence_search(struct rpc_sequence *seq, const struct rpc_step *step)
 bool rpc__sequence_found(struct rpc_sequence *seq, const Etcdserverpb__RangeResponse *response);
 
 /* Gives a call of the sequence's client, beside its steps. Errors: as rpc_local_open(). */
-int rpc__sequence_call(const struct rpc_sequence *seq, size_t method, void (*on_ready)(void *arg),
+int rpc__sequence_call(struct rpc_sequence *seq, size_t method, void (*on_ready)(void *arg),
                        void *arg, struct rpc_local **out);
 
 /* Starts the failed step again once the member's outlook is no longer `outlook`. */

@@ -303,6 +303,7 @@ int rpc_local_open(struct rpc_thread *t, const struct rpc_local_opts *opts, stru
     l->c->call = l;
     l->c->id.refusal = opts->refusal;
     l->c->id.checked_at = opts->auth_revision;
+    l->c->id.login = opts->login;
     if (l->origin.method != NULL) l->c->account.origin = &l->origin;
     *out = l;
     return 0;

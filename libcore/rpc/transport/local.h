@@ -23,6 +23,15 @@ struct rpc_origin {
     bool recursive;
 };
 
+/* Lets a client's later calls outlast its token, as a watch does. A call notes here for whom its
+ * token was valid. Once the owner has set `admitted`, calls count as that user's, with the rights of
+ * the moment, until the user is deleted or gets another password. */
+struct rpc_login {
+    struct buf user;
+    uint64_t revision; /* of the auth state, at which the token was valid */
+    bool admitted;
+};
+
 struct rpc_local_opts {
     size_t method; /* an index below rpc_method_count(); see rpc_method_find() */
     struct rpc_metadata metadata;
@@ -30,6 +39,7 @@ struct rpc_local_opts {
     /* Not 0: the caller has checked credentials or rights at this auth revision, and an access to
      * keys fails with E_AUTH_OLD_REVISION at a later one. */
     uint64_t auth_revision;
+    struct rpc_login *login;  /* borrowed until the close; may be NULL */
     struct bytes address;     /* of that client, for log lines; may be empty */
     struct rpc_origin origin; /* borrows `user` until the close, `key` until the request */
     /* An E_... with which the first message fails at once. A caller that checks rights itself has

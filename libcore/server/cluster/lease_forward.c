@@ -6,9 +6,11 @@
  * to node, which asks again until its time is over. So does one whose leader or URL changes while
  * it waits. The leader treats a forwarded question as a client's, but never forwards it again. */
 #include <inttypes.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "apply/permit.h"
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/text.h"
@@ -39,6 +41,10 @@ enum {
 /* The question's `auth_stamp`, likewise, and the status with which the leader refuses it. */
 #define AUTH_FIELD "X-Auth-Stamp"
 enum { STATUS_OUTDATED = 409 };
+/* The question's `auth_user`, in hexadecimal after a colon. A longer name is left out, so that the
+ * leader takes it for a user without rights, and the follower checks again. */
+#define USER_FIELD "X-Auth-User"
+enum { USER_BYTES_MAX = 256 };
 
 /* --- the follower ----------------------------------------------------------------------------- */
 
@@ -182,19 +188,32 @@ static uint64_t attempt_ms(struct server *s, const struct node_lease_question *q
     return (uint64_t)(ms > least_ms ? ms : least_ms);
 }
 
+static struct bytes user_field(const struct node_lease_question *q,
+                               char out[2 * USER_BYTES_MAX + 2])
+{
+    if (q->auth_stamp == 0 || q->auth_user == NULL) return BYTES_EMPTY;
+    const size_t len = q->auth_user->len <= USER_BYTES_MAX ? q->auth_user->len : 0;
+    out[0] = ':';
+    (void)sodium_bin2hex(out + 1, 2 * USER_BYTES_MAX + 1, q->auth_user->data, len);
+    return bytes_str(out);
+}
+
 static void send_request(struct forward *f, uint64_t timeout_ms, size_t i)
 {
     const struct node_lease_question *q = f->wait->lease;
     char witness[HEX_BYTES_MAX];
     char term[HEX_BYTES_MAX];
     char stamp[HEX_BYTES_MAX];
+    char user_text[2 * USER_BYTES_MAX + 2];
+    const struct bytes user = user_field(q, user_text);
     (void)snprintf(stamp, sizeof stamp, "%" PRIx64, q->auth_stamp);
     (void)snprintf(witness, sizeof witness, "%" PRIx64, q->witness);
     (void)snprintf(term, sizeof term, "%" PRIx64, q->witness_term);
     const struct http1_field fields[] = {{bytes_str("Content-Type"), bytes_str(PROTOBUF_TYPE)},
                                          {bytes_str(WITNESS_FIELD), bytes_str(witness)},
                                          {bytes_str(TERM_FIELD), bytes_str(term)},
-                                         {bytes_str(AUTH_FIELD), bytes_str(stamp)}};
+                                         {bytes_str(AUTH_FIELD), bytes_str(stamp)},
+                                         {bytes_str(USER_FIELD), user}};
     bool renews = q->ask == NODE_LEASE_RENEW;
     /* Without `keys`, this is also a LeaseKeepAliveRequest. */
     Etcdserverpb__LeaseTimeToLiveRequest m = ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
@@ -208,7 +227,8 @@ static void send_request(struct forward *f, uint64_t timeout_ms, size_t i)
                                      .method = "POST",
                                      .path = renews ? "/leases" : "/leases/internal",
                                      .fields = fields,
-                                     .field_count = sizeof fields / sizeof *fields,
+                                     .field_count = sizeof fields / sizeof *fields -
+                                                    (user.len == 0),
                                      .body = body,
                                      .timeout_ms = timeout_ms,
                                      .for_client = true,
@@ -248,6 +268,8 @@ struct served {
     struct peer_exchange *x;
     struct node_lease_question question;
     struct node_renewal renewal;
+    size_t user_len;
+    uint8_t user[USER_BYTES_MAX];
 };
 
 static int put_response(const struct node_lease_question *q, struct buf *out)
@@ -272,7 +294,9 @@ static void on_served(struct task *t)
     bool renews = q->ask == NODE_LEASE_RENEW;
     struct buf body;
     buf_init(&body, r->s->alloc, PEER_RESPONSE_BODY_BYTES_MAX);
-    if (r->wait.rc == E_TIMEOUT_WAIT_APPLIED_INDEX) {
+    if (r->wait.rc == E_AUTH_OLD_REVISION) {
+        peer_exchange_fail(r->x, STATUS_OUTDATED, err_text(r->wait.rc), NULL);
+    } else if (r->wait.rc == E_TIMEOUT_WAIT_APPLIED_INDEX) {
         peer_exchange_fail(r->x, 408,
                            "waiting for node to catch up its applied index has timed out", NULL);
     } else if (r->wait.rc < 0) {
@@ -305,6 +329,39 @@ static bool is_outdated(struct server *s, uint64_t stamp)
     return narrowed;
 }
 
+/* Nor may the follower know of a key that has been attached to the lease. Apply actor. */
+static int inspect_renewer(struct node_lease_question *q, const struct node_lease_tables *tables)
+{
+    const struct served *r = q->arg;
+    const struct auth_caller who = {bytes_of(r->user, r->user_len), auth_revision(tables->auth)};
+    const struct apply_permit p = {tables->auth, &who, tables->leases};
+    return apply_permit_lease(&p, q->id, AUTH_WRITE) < 0 ? E_AUTH_OLD_REVISION : 0;
+}
+
+static void on_inspected(struct task *t)
+{
+    struct served *r = (struct served *)(void *)t;
+    if (r->wait.rc < 0) {
+        on_served(t);
+        return;
+    }
+    r->wait =
+        (struct rpc_wait){.task = {.run = on_served}, .ask = RPC_ASK_LEASE, .lease = &r->question};
+    r->question.ask = NODE_LEASE_RENEW;
+    r->s->face.member.submit(r->s, &r->wait);
+}
+
+/* A malformed field stands for a user without rights. */
+static void inspect_first(struct served *r, struct bytes field)
+{
+    if (sodium_hex2bin(r->user, sizeof r->user, (const char *)field.data + 1, field.len - 1, NULL,
+                       &r->user_len, NULL) != 0)
+        r->user_len = 0;
+    r->wait.task.run = on_inspected;
+    r->question.ask = NODE_LEASE_INSPECT;
+    r->question.inspect = inspect_renewer;
+}
+
 static void serve(struct server *s, struct peer_exchange *x, const struct http1_request *req,
                   enum node_lease_ask ask, struct bytes request)
 {
@@ -334,6 +391,8 @@ static void serve(struct server *s, struct peer_exchange *x, const struct http1_
                                                .id = r->renewal.id,
                                                .keys = m.keys};
     buf_init(&r->question.list, s->alloc, PEER_RESPONSE_BODY_BYTES_MAX - MESSAGE_BYTES_MAX);
+    const struct bytes user = http1_request_get(req, USER_FIELD);
+    if (ask == NODE_LEASE_RENEW && user.len > 0) inspect_first(r, user);
     s->face.member.submit(s, &r->wait);
 }
 

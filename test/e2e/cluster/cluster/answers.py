@@ -240,7 +240,8 @@ def a_stream_refuses_an_implied_order(folder):
 def a_malformed_comparison_is_refused(folder):
     with Raw(alone(folder).endpoint) as raw:
         for fields in ([(RESULT, 4), (VERSION, 7)], [(RESULT, -1)], [(TARGET, 5)], [(VALUE, "v")],
-                       [(MOD_REVISION, 7)], [TARGET_MOD, (CREATE_REVISION, -7)]):
+                       [(VALUE, "1")], [(VALUE, "00")], [(VALUE, "0\0")], [(MOD_REVISION, 7)],
+                       [TARGET_MOD, (CREATE_REVISION, -7)]):
             compare = message((KEY, "absent"), *fields)
             for request in (txn([compare], [op_put("k")]), txn([compare]),
                             txn(failure=[op_txn([compare], [op_put("k")])])):
@@ -248,6 +249,10 @@ def a_malformed_comparison_is_refused(folder):
         expect(keys(raw.range("k").body), [])
         for zero in ((VERSION, 0), (VALUE, "")):
             expect(one(raw.txn([message((KEY, "absent"), TARGET_MOD, zero)]).body, 2), 1)
+        for key, target in (("by version", ()), ("by revision", (TARGET_MOD,))):
+            absent = message((KEY, key), *target, (VALUE, "0"))
+            answers = [raw.txn([absent], [op_put(key)]) for _ in range(2)]
+            expect([(a.code, bool(one(a.body, 2))) for a in answers], [(OK, True), (OK, False)], key)
 
 
 @corrects("A range at a negative revision")

@@ -5,21 +5,25 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from auth_api import (BAD_TOKEN, CHEAP, NO_USER, OK, OLD_REVISION, ROOT, Api, Background, run,
-                      secured)
+from auth_api import (BAD_TOKEN, CHEAP, DENIED, NO_USER, OK, OLD_REVISION, READWRITE, ROOT, Api,
+                      Background, run, secured)
 from cluster import Cluster, upstream
 from corrections import corrects, judge
 from harness import expect, until
 from jwts import key_flag, write
-from lagging import sent_while_it_lags, started_calls, with_follower
+from lagging import (PADDING, sent_while_it_lags, stall_large_packets, started_calls,
+                     with_follower)
+from passwords import encoded
 from raw import CLUSTER, KV, MAINTENANCE, message
 from replicated import UNAVAILABLE, Patient
+from tool import KNOWN_HASH
 
 TAKE_BACK = ("/etcdserverpb.Auth/UserChangePassword", message((1, "root"), (2, "stolen")))
 GRANT = ("/etcdserverpb.Lease/LeaseGrant", message((1, 600)))
 REVOKE = ("/etcdserverpb.Lease/LeaseRevoke", message((1, 1)))
 COMPACT = (KV + "Compact", message((1, 2)))
 DISARM = (MAINTENANCE + "Alarm", message((1, 2), (2, 1), (3, 1)))
+RENEW = ("/etcdserverpb.Lease/LeaseKeepAlive", message((1, 1)))
 
 
 @corrects("An old JWT of root")
@@ -84,6 +88,62 @@ def a_lagging_member_refuses_an_old_root(folder, jwt):
         for request in (TAKE_BACK, REVOKE, COMPACT, DISARM):
             expect(until(lambda r=request: outcome(r), "a response in time"),
                    OLD_REVISION if jwt else BAD_TOKEN, request[0])
+
+
+@corrects("A delayed request with root's old token")
+def a_delayed_request_ends_with_its_password(folder: str, committed: bool) -> None:
+    """The old token's entry reaches the leader after the change, which may not be `committed`."""
+    with with_follower(folder) as (cluster, api, follower), Patient(follower) as patient, \
+            Api(follower) as thief, ThreadPoolExecutor() as pool:
+        leader = cluster[0]
+        appends = [] if committed else [(leader, member) for member in cluster.others(leader)]
+
+        def proposed(member, *call, **metadata):
+            answer = pool.submit(*call, **metadata)
+            until(lambda: answer.done() or member.metric("etcd_server_proposals_pending"), "an entry")
+            return answer
+
+        expect(patient.range("k", token=api.token).status, OK)
+        stall_large_packets(cluster, (follower, leader), *appends)
+        theft = proposed(follower, thief.auth, "RoleAdd", (1, "stolen" + PADDING), token=api.token)
+        change = proposed(leader, api.must, "UserChangePassword", (1, "root"),
+                          (3, encoded(KNOWN_HASH + PADDING)))
+        if committed:
+            change.result()
+        else:
+            before = leader.metric("etcd_network_peer_received_bytes_total")
+            stall_large_packets(cluster, *appends)
+            until(lambda: leader.metric("etcd_network_peer_received_bytes_total") >
+                  before + len(PADDING), "the old token's entry")
+        stall_large_packets(cluster)
+        change.result()
+        status = theft.result().status
+        judge(status == OK, False, "the old token's request")
+        expect(status, BAD_TOKEN)
+        expect(api.auth("RoleGet", (1, "stolen" + PADDING), token=api.login("root", "U*U")).text,
+               "etcdserver: role name not found")
+
+
+def a_renewal_needs_the_keys_that_the_leader_knows(folder: str) -> None:
+    with with_follower(folder) as (cluster, api, follower), Patient(follower) as patient, \
+            Api(follower) as once, ThreadPoolExecutor() as pool:
+        def renewals() -> float:
+            return cluster[0].metric("etcd_debugging_lease_renewed_total")
+
+        api.add_user("alice", (READWRITE, "a", "b"))
+        expect(api.lease("Grant", (1, 600), (2, 1)).status, OK)
+        once.token = patient.token = api.login("alice")
+        expect(patient.range("a").status, OK)
+        cluster.network.block([(cluster[0], follower)])
+        expect(api.put("a", "hers", (3, 1)).status, OK)
+        answer = pool.submit(once.call, *RENEW)
+        until(renewals, "a renewal for which the follower does not catch up")
+        cluster.heal()
+        expect(answer.result().status, OK)
+        before = renewals()
+        answer = sent_while_it_lags(cluster, follower, lambda: api.put("z", "root's", (3, 1)),
+                                    lambda _: once.call(*RENEW))
+        expect((answer.status, renewals()), (DENIED, before))
 
 
 @corrects("A lagging member grants a lease")
@@ -179,6 +239,12 @@ def register(tap):
     tap.long_case("ending: a watch ends with its user", a_watch_ends_with_its_user)
     tap.case("ending: a JWT ends with a restore", a_jwt_ends_with_a_restore)
     tap.case("ending: a lagging member changes no lease", a_lagging_member_changes_no_lease)
+    tap.case("ending: a renewal needs the keys that the leader knows",
+             a_renewal_needs_the_keys_that_the_leader_knows)
+    for register_case, committed in ((tap.case, True), (tap.long_case, False)):
+        register_case("ending: a delayed request ends with a password whose change is "
+                      f"{'committed' if committed else 'in flight'}",
+                      a_delayed_request_ends_with_its_password, committed)
     tap.case("ending: a waiting grant outlasts an election", a_waiting_grant_outlasts_an_election)
     for jwt, kind in ((False, "simple tokens"), (True, "JWTs")):
         (tap.long_case if jwt else tap.case)(

@@ -12,6 +12,8 @@ from jwts import key_flag
 from raw import CLUSTER, KV, MAINTENANCE, message
 from replicated import UNAVAILABLE, Patient
 
+PADDING = " " * 8000  # makes an entry too large for stall_large_packets()
+
 
 def calm_cluster(folder, *flags):
     """Returns a cluster that its first member leads, and whose followers seek no election."""
@@ -33,6 +35,11 @@ def with_follower(folder, *flags):
 
 def started_calls(member):
     return member.metric("grpc_server_started_total")
+
+
+def stall_large_packets(cluster: Cluster, *directions: tuple) -> None:
+    """Holds large entries back in exactly these directions, where reads still pass."""
+    cluster.network.limit(directions, len(PADDING) // 2)
 
 
 def sent_while_it_lags(cluster, follower, change, request):

@@ -3,15 +3,18 @@ import base64
 
 from auth_api import CHEAP, DENIED, OK, ROOT, WRONG_PASSWORD, Api, secured
 from builds import call
+from cluster import Cluster, upstream
 from corrections import corrects, judge, program
-from harness import PATIENCE, Member, expect, expect_in
+from harness import PATIENCE, Member, expect, expect_in, until
 from raw import message
+from replicated import Patient
 from tool import KNOWN_HASH
 
 INVALID_ARGUMENT, FAILED_PRECONDITION = 3, 9
 FULL = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 # bcrypt of FULL + "chars after 72 are ignored", from the test vectors of crypt_blowfish.
 TRUNCATED_HASH = "$2a$05$abcdefghijklmnopqrstuu5s2v8.iXieOjg/.AySBTTZIIVFJeBui"
+EMPTY_HASH = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.7uG0VCzI2bS7j6ymqJi9CdcdxiRTWNy"  # of "", likewise
 ARGON2_HASH = "$argon2id$v=19$m=8,t=1,p=1$c29tZXNhbHRzb21lc2FsdA$" + "A" * 43
 
 
@@ -34,6 +37,40 @@ def a_given_hash_is_stored_or_refused(folder):
         expect([api.try_login(*login).status for login in (("bob", "U*U"), ("bob", ""),
                                                            ("dave", ""), ("carol", ""))],
                [OK, *[WRONG_PASSWORD] * 3])
+
+
+@corrects("A user who was added without a password")
+def an_empty_password_does_not_log_in(folder: str) -> None:
+    with Api(Member(folder, CHEAP).start()) as api:
+        api.must("UserAdd", (1, "bob"))
+        api.must("UserAdd", (1, "old"), (4, encoded(EMPTY_HASH)))
+        refusals = [api.auth("UserAdd", (1, "root"), *more)
+                    for more in ((), ((4, encoded(EMPTY_HASH)),))]
+        if refusals[0].status == OK:
+            api.must("UserDelete", (1, "root"))
+        api.enable()
+        judge([api.try_login(user, "").status for user in ("bob", "old")], [WRONG_PASSWORD] * 2)
+        refusals += [api.auth("UserChangePassword", (1, "root"), *more)
+                     for more in ((), ((3, encoded(EMPTY_HASH)),))]
+        for refusal in refusals:
+            expect(refusal.code, INVALID_ARGUMENT)
+            expect_in("root cannot have an empty password", refusal.text)
+        api.must("UserChangePassword", (1, "root"), (3, encoded(KNOWN_HASH)))
+        expect([api.try_login("root", text).status for text in ("", "U*U")], [WRONG_PASSWORD, OK])
+
+
+def root_can_replace_an_empty_password(folder: str) -> None:
+    cluster = Cluster(folder, CHEAP, programs=[upstream(), None]).start()
+    with Patient(cluster[0]) as theirs, Patient(cluster[1]) as ours:
+        ours.must("UserAdd", (1, "bob"))
+        theirs.must("UserAdd", (1, "root"))
+        theirs.must("UserGrantRole", (1, "root"), (2, "root"))
+        theirs.must("AuthEnable")
+        expect(theirs.try_login("bob", "").status, WRONG_PASSWORD, "a user that we have added")
+        ours.token = ours.login("root", "")
+        until(lambda: "root has logged in with an empty password" in cluster[1].log(), "the error")
+        ours.must("UserChangePassword", (1, "root"), (2, "new"))
+        expect([ours.try_login("root", text).status for text in ("", "new")], [WRONG_PASSWORD, OK])
 
 
 @corrects("A login with 72 right bytes")
@@ -89,5 +126,6 @@ def the_tool_stores_a_whole_line_or_nothing(folder):
 def register(tap):
     for case in (a_given_hash_is_stored_or_refused, a_user_without_a_password_gets_none,
                  a_longer_password_is_wrong_unless_it_may_have_been_stored,
-                 the_tool_stores_a_whole_line_or_nothing):
+                 the_tool_stores_a_whole_line_or_nothing, an_empty_password_does_not_log_in):
         tap.case("passwords: " + case.__name__.replace("_", " "), case)
+    tap.long_case("passwords: root can replace an empty password", root_can_replace_an_empty_password)

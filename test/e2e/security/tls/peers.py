@@ -10,7 +10,8 @@ from harness import expect, expect_in, until
 from pki import read, write
 from tls_cluster import SecureCluster
 from tls_members import (LOOPBACK, TlsMember, authority, client_context, connect,
-                         ctl_flags, file_flags, get, hosts_env, identity, revoked, served)
+                         ctl_flags, file_flags, get, hosts_env, identity, read_to_end, revoked,
+                         served)
 
 KUBEADM_FLAGS = ("--feature-gates=InitialCorruptCheck=true", "--snapshot-count=10000",
                  "--watch-progress-notify-interval=5s")
@@ -164,10 +165,11 @@ def a_member_with_a_foreign_name_is_told_why(folder):
 
 
 class Load:
-    """Writes through the JSON gateway on a new connection each time; any failure is an error."""
+    """Writes through the JSON gateway on a new connection each time. Any failure is an error,
+    except for a timeout once `may_time_out` is set."""
 
     def __init__(self, cluster, context):
-        self.context, self.done = context, 0
+        self.context, self.done, self.may_time_out = context, 0, False
         self.stopping = threading.Event()
         self.pool = concurrent.futures.ThreadPoolExecutor(1)
         self.work = self.pool.submit(self.write, cluster)
@@ -178,7 +180,9 @@ class Load:
             with connect(cluster[self.done % 3].port, self.context) as connection:
                 connection.sendall(f"POST /v3/kv/put HTTP/1.0\r\nContent-Length: {len(body)}\r\n"
                                    f"\r\n{body}".encode())
-                expect_in(b"200 OK", connection.recv(1000))
+                response = read_to_end(connection)
+            if not (self.may_time_out and b"timed out" in response):
+                expect_in(b"200 OK", response)
             self.done += 1
 
     def progress(self):
@@ -202,6 +206,7 @@ def rotate(cluster, load, both):
         member.reload()
     load.context = client_context(identity("client", by="next"), both)
     load.progress()
+    load.may_time_out = True  # a write can be lost with the connections of the old CA
     for member in cluster.members:
         write(member.ca, read(authority("next").cert))
         member.reload()
@@ -212,6 +217,7 @@ def a_ca_is_rotated_under_load(folder, programs=(None, None, None)):
     both = write(f"{folder}/both.crt", read(authority().cert) + read(authority("next").cert))
     cluster = SecureCluster(folder, "--election-timeout=3000", programs=programs).start()
     expect_replication(cluster)
+    term = cluster.leader().status()["raftTerm"]
     load = Load(cluster, client_context(identity(), both))
     try:
         rotate(cluster, load, both)
@@ -221,6 +227,8 @@ def a_ca_is_rotated_under_load(folder, programs=(None, None, None)):
         member.credentials = ctl_flags(identity("client", by="next"), authority("next").cert)
         expect([served(port, client_context(identity(), both))
                 for port in (member.port, member.peer_port)], [False, False], "the old CA")
+    expect(cluster.leader().status()["raftTerm"], term)
+    expect(any(m.logged("closing a connection whose CA is no") for m in cluster.members), True)
     follower = cluster.followers()[0]
     follower.kill()  # its peers must now connect with the new certificates
     expect_replication(cluster.start())

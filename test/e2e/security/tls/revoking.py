@@ -1,4 +1,4 @@
-"""A reloaded revocation list ends the connections that it revokes, and no others."""
+"""A reloaded revocation list or CA file ends the connections that it rejects, and no others."""
 import http.client
 import json
 import signal
@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from corrections import corrects, judge
 from harness import DEADLINE_S, expect, expect_in, until
-from pki import Authority, read, write
+from pki import CA_EXTENSIONS, DAY_S, Authority, openssl, read, write
 from tls_members import LOOPBACK, TlsMember, authority, client_context
 
 KEY = "aw=="
@@ -79,7 +79,61 @@ def no_put_follows_a_refused_handshake(folder: str) -> None:
     judge(revoked.put(), b"")
 
 
+def reload(m: TlsMember) -> None:
+    for _ in range(2):  # the first line may be that of a poll that was in flight
+        before = len(m.logged("reloaded files"))
+        m.child.send_signal(signal.SIGHUP)
+        until(lambda old=before: len(m.logged("reloaded files")) > old, "the reload")
+
+
+def issued_again(ca: Authority) -> bytes:
+    """Returns another certificate for the key of a root CA, which is valid from now on."""
+    openssl("x509", "-req", "-in", ca.cert.replace(".crt", ".csr"), "-key", ca.own.key, "-extfile",
+            write(ca.path("extensions"), CA_EXTENSIONS.encode()), "-out", ca.path("again.crt"))
+    return read(ca.path("again.crt"))
+
+
+def connections_end_with_their_ca(folder: str) -> None:
+    """The first file has a damaged certificate, without which no such file would be loaded."""
+    old, other = Authority(folder, "old"), Authority(folder, "other")
+    ours, half = read(authority().cert), read(old.cert)[:200] + b"\n"
+    trusted = write(f"{folder}/trusted", ours + read(other.cert) + read(old.cert) + half)
+    m = TlsMember(folder, f"--trusted-ca-file={trusted}").start()
+    removed, kept = Holder(m, old.issue("thief")), Holder(m, other.issue("honest"))
+    write(trusted, ours + read(other.cert) + half)
+    reload(m)
+    expect_in(b'"revision":"2"', removed.put(), "a write while the file is incomplete")
+    for holder in (removed, kept):
+        expect_in(b"events", holder.events.readline())
+    write(trusted, ours + issued_again(other))
+    reload(m)
+    expect(removed.put(), b"")
+    expect_in(b'"revision":"3"', kept.put())
+    expect_in(b"events", kept.events.readline())
+    expect(outcome(removed.events.readline), b"")
+    expect(len(m.logged("closing a connection whose CA is no longer trusted")), 2)
+
+
+def an_expiry_ends_nothing(folder: str) -> None:
+    """The file changes from a root to the intermediate CA, so the chain is verified again."""
+    root = Authority(folder, "root")
+    middle = Authority(folder, "middle", parent=root)
+    trusted = write(f"{folder}/trusted", read(authority().cert) + read(root.cert))
+    m = TlsMember(folder, f"--trusted-ca-file={trusted}").start()
+
+    def connected() -> tuple | bytes:
+        who = middle.issue("brief", days=(-1, 3 / DAY_S))
+        return outcome(lambda: (who, Holder(m, who)))
+    who, holder = until(connected, "a connection within the certificate's life")
+    until(lambda: not outcome(lambda: Holder(m, who)), "the expiry", pause_s=0.5)
+    write(trusted, read(authority().cert) + read(middle.cert))
+    reload(m)
+    expect_in(b'"revision":"2"', holder.put())
+
+
 def register(tap):
+    tap.case("revoking: connections end when their CA is removed", connections_end_with_their_ca)
+    tap.long_case("revoking: an expiry ends nothing", an_expiry_ends_nothing)
     tap.case("revoking: open connections end", open_connections_end, False)
     tap.long_case("revoking: no put follows a refusal", no_put_follows_a_refused_handshake)
     tap.long_case("revoking: open connections end with their CA", open_connections_end, True)

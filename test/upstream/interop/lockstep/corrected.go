@@ -65,7 +65,7 @@ func spellTxn(q *pb.TxnRequest) (invalid bool) {
 func isValid(c *pb.Compare) bool {
 	given := map[pb.Compare_CompareTarget]bool{pb.Compare_VERSION: c.GetVersion() != 0,
 		pb.Compare_CREATE: c.GetCreateRevision() != 0, pb.Compare_MOD: c.GetModRevision() != 0,
-		pb.Compare_VALUE: len(c.GetValue()) != 0, pb.Compare_LEASE: c.GetLease() != 0}
+		pb.Compare_VALUE: len(c.GetValue()) != 0 && string(c.GetValue()) != "0", pb.Compare_LEASE: c.GetLease() != 0}
 	for target, has := range given {
 		if has && target != c.Target {
 			return false
