@@ -77,8 +77,8 @@ bool node__logins_admit(struct node_raft *n, const struct raft_status *st, struc
     struct node__logins *l = &n->logins;
     struct request q;
     ASSERT(st->state == RAFT_LEADER);
-    if (n->opts.auth == NULL || w->type != RAFT_ENTRY_NORMAL) return true;
-    if (!read_request(rcbuf_bytes(w->data), &q)) return true;
+    ASSERT(w->type == RAFT_ENTRY_NORMAL);
+    if (n->opts.auth == NULL || !read_request(rcbuf_bytes(w->data), &q)) return true;
     if (l->term != st->hard_state.term) /* any entry of an earlier leader may be one */
         *l = (struct node__logins){.term = st->hard_state.term, .index = st->last};
     if (l->admitted || st->applied < l->index) return false;

@@ -264,7 +264,7 @@ static bool awaits_conf(const struct node_raft *n, const struct raft_status *st,
                         const struct node__waiting *w)
 {
     const bool outdated = w->waiter != NULL && n->switched_index <= st->applied;
-    return w->type != RAFT_ENTRY_NORMAL && !outdated && raft_applies_conf(n->core);
+    return !outdated && raft_applies_conf(n->core);
 }
 
 /* Moves the items that wait for the leader's apply after the others, and returns their number. */
@@ -272,20 +272,13 @@ static size_t defer(struct node_raft *n, const struct raft_status *st)
 {
     const bool uncounted = refuse_unsafe_changes(n, st);
     size_t others_end = n->waiting_at.head;
-<<<<<<< Updated upstream
-    if (!uncounted && !raft_applies_conf(n->core)) return 0;
-=======
     if (st->state != RAFT_LEADER) return 0;
->>>>>>> Stashed changes
     for (size_t i = others_end; i < n->waiting_at.end; i++) {
-        if (awaits_conf(n, st, &n->waiting[i]) || !node__logins_admit(n, st, &n->waiting[i]))
-            continue;
-        const struct node__waiting w = n->waiting[i];
-<<<<<<< Updated upstream
-        const bool outdated = !uncounted && w.waiter != NULL && n->switched_index <= st->applied;
-        if (w.type != RAFT_ENTRY_NORMAL && !outdated) continue;
-=======
->>>>>>> Stashed changes
+        struct node__waiting *item = &n->waiting[i];
+        const bool waits = item->type == RAFT_ENTRY_NORMAL ? !node__logins_admit(n, st, item)
+                                                           : uncounted || awaits_conf(n, st, item);
+        if (waits) continue;
+        const struct node__waiting w = *item;
         n->waiting[i] = n->waiting[others_end];
         n->waiting[others_end++] = w;
     }
