@@ -69,6 +69,25 @@ static int look_ahead(struct offline_dir *d, const struct offline_migration *m, 
     return tolerate(d, true, rc, em);
 }
 
+/* Upstream knows a store of 3.5 by its term. But applying the WAL adds a term to a store of 3.4,
+ * and nothing else that 3.6 needs. Every new cluster begins at version 3.0. */
+static int check_not_before_35(const struct offline_dir *d, struct errmsg *em)
+{
+    const bool lacks_term = offline_db_info(d->store.db)->kind == OFFLINE_BBOLT &&
+                            d->state.consistent_term == 0 && d->state.storage_version[0] == '\0';
+    if (lacks_term) {
+        errmsg_set(em, "cannot detect storage schema version: missing term information, as in "
+                       "etcd 3.4 or older");
+    } else if (cluster_is_above(d->members, ETCD_VERSION_MIN) &&
+               !cluster_is_above(d->members, ETCD_VERSION_UNSTORED - 1)) {
+        errmsg_set(em, "%s belongs to a cluster of etcd 3.4 or older", d->paths.root);
+    } else {
+        return 0;
+    }
+    errmsg_advise(em, E_UNSUPPORTED, "first run the member on etcd 3.5, or on etcd-server");
+    return E_UNSUPPORTED;
+}
+
 int offline_migration_check(struct offline_dir *d, const struct offline_migration *m,
                             struct errmsg *em)
 {
@@ -79,6 +98,7 @@ int offline_migration_check(struct offline_dir *d, const struct offline_migratio
         return d->members_error.rc;
     }
     rc = look_ahead(d, m, em);
+    if (rc == 0 && m->target != 0) rc = check_not_before_35(d, em);
     if (rc < 0 || !m->to_upstream || !cluster_is_above(d->members, m->target)) return rc;
     if (offline_dir_member_count(d) <= 1) return 0;
     errmsg_set(em,
