@@ -7,6 +7,7 @@
 #include "offline/advice.h"
 #include "os/file_util.h"
 #include "os/interrupt.h"
+#include "os/owner.h"
 #include "utl.h"
 
 bool utl_given(const struct cli_call *call, const char *name)
@@ -40,6 +41,7 @@ void utl_begin_job(struct utl *u, const struct cli_call *call)
 {
     utl_begin(u, call);
     interrupt_disk(&u->disk);
+    owner_insist(&u->disk);
     u->tool.opts.disk = &u->disk;
     const struct os_log_opts lines = {.level = LOG_INFO, .console = true};
     /* Without memory the job is done all the same, and says so by its exit code. */

@@ -39,6 +39,9 @@ int convert__write(const struct convert_copy *c, const char *path,
     int rc = create(c, path, &file);
     if (rc < 0) return wal_fs_fail(em, rc, "create", path);
     if (c->like != NULL) rc = d->own_like(d->arg, file, c->like);
+    if (rc == E_ACCES)
+        errmsg_set(&why.source, "cannot keep the owner of %s; run the command as that owner",
+                   c->like);
     if (rc == 0)
         rc = (c->to_bbolt ? convert__fill_bbolt : convert__fill_lmdb)(c, file, expected, &counted,
                                                                       &why);

@@ -164,6 +164,7 @@ static int give_lock(const struct convert_dir_opts *o, struct errmsg *em)
     if (rc < 0) return wal_fs_fail(em, rc, "open", path);
     rc = d->own_like(d->arg, f, o->dir->db);
     d->close(d->arg, f);
+    if (rc == E_ACCES) rc = d->unlink(d->arg, path); /* the server makes its own */
     return rc < 0 ? wal_fs_fail(em, rc, "set the owner of", path) : 0;
 }
 

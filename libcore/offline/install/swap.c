@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "os/file_util.h"
 #include "os/nocow.h"
+#include "os/owner.h"
 
 #define STAGED_SUFFIX ".restore"
 #define JOURNAL       "journal"
@@ -151,6 +152,18 @@ static int give_away(const struct offline_swap *s, const char *path, struct errm
     const struct disk *d = s->disk;
     const int rc = d->own_tree_like == NULL ? 0 : d->own_tree_like(d->arg, path, s->owner.text);
     return rc < 0 ? wal_fs_fail(em, rc, "set the owner of", path) : 0;
+}
+
+/* The owner of a new volume need not be the member's user, but that of `member` is. */
+static int give_to_member(const struct offline_swap *s, const char *path, struct errmsg *em)
+{
+    const int rc = give_away(s, path, em);
+    if (rc < 0 || s->disk->own_tree_like == NULL ||
+        strcmp(s->owner.text, s->dir[OFFLINE_MEMBER].text) != 0 ||
+        owner_check(path, s->owner.text) == 0)
+        return rc;
+    errmsg_set(em, "cannot keep the owner of %s; run the command as that owner", s->owner.text);
+    return E_ACCES;
 }
 
 /* It syncs also what exists, which a run that was killed may have created. */
@@ -342,7 +355,7 @@ int offline_swap_run(const struct offline_swap *s, unsigned from, struct errmsg 
     for (enum offline_place p = OFFLINE_SNAP; p <= s->wal && rc == 0; p++) {
         const struct wal_path dir = offline_swap_path(s, p, from);
         if (!offline_swap_exists(s, dir.text)) continue;
-        if (from == OFFLINE_STAGED) rc = give_away(s, dir.text, em);
+        if (from == OFFLINE_STAGED) rc = give_to_member(s, dir.text, em);
         if (rc == 0) rc = sync_dir(s, dir.text, em);
     }
     unsigned last = 0;

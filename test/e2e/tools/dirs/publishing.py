@@ -3,10 +3,13 @@
 import glob
 import os
 import shutil
+import subprocess
+from pathlib import Path
 
 from builds import BUILD
-from harness import PATIENCE, Member, expect, expect_in, tree
-from kit import add_cases, db, exported, is_bbolt, single, utl
+from disks import needs_root
+from harness import BIN, PATIENCE, Member, expect, expect_in, tree
+from kit import NEVER_COMMITS, add_cases, db, exported, is_bbolt, single, utl
 from tool_runs import refused, without_privilege
 from v2_api import Client, start_34
 
@@ -113,6 +116,48 @@ def a_snapshot_is_saved_into_a_drop_box(folder):
     expect((done.returncode, os.listdir(f"{folder}/box")), (0, ["backup.db"]), done.stderr)
 
 
+def a_change_that_may_not_keep_the_owner_fails(folder):
+    def without_chown(*words):
+        return subprocess.run(["setpriv", "--bounding-set=-chown", f"{BIN}/etcd-utl", *words],
+                              capture_output=True, text=True, check=False)
+
+    def owners():
+        return {path.stat().st_uid for path in Path(data, "member").rglob("*")}
+
+    needs_root()
+    member = single(folder)
+    member.stop()
+    data = member.data
+    utl("snapshot", "restore", data, f"--data-dir={folder}/new")
+    subprocess.run(["chown", "-R", "4321", data], check=True)
+    before = stores(data)
+    for words in (("defrag", data), ("compact", "--rev=5", data),
+                  ("migrate", "--to-storage=bbolt", data),
+                  ("migrate", "--to-storage=bbolt", "--target-version=3.6", data),
+                  ("snapshot", "install", f"{folder}/new", f"--data-dir={data}", "--name=default")):
+        done = without_chown(*words)
+        expect((done.returncode, "run the command as that owner" in done.stderr), (1, True), done)
+        expect((stores(data) == before, owners()), (True, {4321}), words)
+    os.remove(f"{db(member)}-lock")
+    in_place = without_chown("migrate", "--target-version=3.6", data)
+    expect((in_place.returncode, owners()), (0, {4321}), in_place)
+
+
+def a_directory_of_34_gets_no_storage_version(folder):
+    """3.6 panics on it. The entries of a killed member must not make its store look like 3.5's."""
+    member = start_34(folder, NEVER_COMMITS)
+    member.stop()
+    member.start().ctl("put", "last", "1")
+    member.kill()
+    before = stores(member.data)
+    words = ("etcd-utl", "migrate", member.data, "--target-version=3.6")
+    for flags in ((), ("--to-storage=bbolt",)):
+        refused(1, "missing term information", *words, *flags)
+    expect(stores(member.data) == before, True)
+    utl("compact", member.data, "--rev=2")
+    refused(1, "a cluster of etcd 3.4 or older", *words)
+
+
 def add(tap):
     add_cases(
         tap.case,
@@ -123,4 +168,6 @@ def add(tap):
         a_snapshot_and_its_restores_are_checked,
         an_import_is_checked,
         a_snapshot_is_saved_into_a_drop_box,
+        a_change_that_may_not_keep_the_owner_fails,
+        a_directory_of_34_gets_no_storage_version,
     )
