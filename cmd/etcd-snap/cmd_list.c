@@ -161,7 +161,7 @@ int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em)
     int rc = status == CLI_OK ? offline_check_unmixed(&t->tool.opts, dir.path, em) : 0;
     snap_find_backups(&dir, &backups);
     if (status == CLI_OK && backups.count > 0) {
-        rc = snap_list_backups(t, &backups, &l.rows);
+        rc = snap_list_backups(t, &dir, &backups, &l.rows);
     } else if (rc == 0) {
         if (status == CLI_OK) rc = list(&l, dir.path, em);
         cli_rows_end(&l.rows);

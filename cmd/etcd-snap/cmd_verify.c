@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "backup/archive.h"
+#include "backup/loose.h"
 #include "base/err.h"
 #include "offline/archive/verify.h"
 #include "offline/check.h"
@@ -198,25 +199,10 @@ static int verify_archives(struct verifier *v, const char *given, struct errmsg 
     return rc;
 }
 
-/* Returns whether `name` is a backup without a manifest, as when only such files were fetched. */
-static bool is_stray_backup(const char *dir, const char *name)
-{
-    struct wal_path manifest;
-    struct disk_stat st;
-    int64_t sequence = 0;
-    const char *suffix = backup_name_suffix(name, &sequence);
-    if (suffix == NULL || (strcmp(suffix, ".db") != 0 && strcmp(suffix, ".db.zst") != 0))
-        return false;
-    int len = snprintf(manifest.text, sizeof manifest.text, "%s/%.*s.json", dir,
-                       (int)(suffix - name), name);
-    if (len < 0 || (size_t)len >= sizeof manifest.text) return false;
-    return os_disk()->stat(os_disk()->arg, manifest.text, &st) == E_NOENT;
-}
-
-static bool is_snapshot(const char *dir, const char *name)
+static bool is_members_file(const char *name)
 {
     return strcmp(name, "db") == 0 || wal_fs_has_suffix(name, ".snap") ||
-           wal_fs_has_suffix(name, ".snap.db") || is_stray_backup(dir, name);
+           wal_fs_has_suffix(name, ".snap.db");
 }
 
 static int verify_folder(struct verifier *v, const char *given, struct errmsg *em)
@@ -226,8 +212,8 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     struct disk_stat st;
     struct wal_fs_names names = {0};
     const struct disk *d = os_disk();
-    if (backup_is_archive(&(struct backup_dir){d, &os_heap, given}))
-        return verify_archive(v, given, NULL);
+    const struct backup_dir backups = {d, &os_heap, given};
+    if (backup_is_archive(&backups)) return verify_archive(v, given, NULL);
     int rc = offline_check_unmixed(&v->t->tool.opts, given, em);
     if (rc == 0) rc = verify_backups(v, given, NULL, em);
     bool has_backups = rc > 0;
@@ -238,9 +224,11 @@ static int verify_folder(struct verifier *v, const char *given, struct errmsg *e
     rc = wal_fs_list(d, &os_heap, where, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         const char *name = names.v[i];
-        if (!is_snapshot(where, name)) continue;
+        const bool is_loose = where == given && !is_members_file(name) &&
+                              backup_loose_kind(&backups, name) == BACKUP_LOOSE_PLAIN;
+        if (!is_loose && !is_members_file(name)) continue;
         any = true;
-        has_backups |= is_stray_backup(where, name);
+        has_backups |= is_loose;
         rc = wal_fs_join(where, name, &path, em);
         if (rc == 0) rc = verify_file(v, path.text, path.text);
     }

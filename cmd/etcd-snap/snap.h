@@ -62,8 +62,8 @@ int snap_path_of(struct snap_tool *t, struct bytes file, const char **out, struc
  * backup_catalog_deinit() afterwards. */
 void snap_find_backups(const struct backup_dir *dir, struct backup_catalog *out);
 /* Prints them in the format of `like`. Errors: those of cli_rows_put(). */
-int snap_list_backups(struct snap_tool *t, const struct backup_catalog *c,
-                      const struct cli_rows *like);
+int snap_list_backups(struct snap_tool *t, const struct backup_dir *dir,
+                      const struct backup_catalog *c, const struct cli_rows *like);
 
 int snap_list_command(void *arg, struct cli_call *call, struct errmsg *em);
 int snap_dump_command(void *arg, struct cli_call *call, struct errmsg *em);

@@ -9,6 +9,7 @@
 
 #include "backup/archive.h"
 #include "backup/lineage.h"
+#include "backup/loose.h"
 #include "backup/retention.h"
 #include "base/err.h"
 
@@ -84,6 +85,19 @@ static bool supersedes(const struct choice *c, const struct backup_entry *e,
     return backup_surely_before(&other->manifest, &e->manifest);
 }
 
+/* Returns whether the archived member went on from `earlier` to `later` under another lineage ID,
+ * as after a move to upstream and back. A restore would have given it another WAL. */
+static bool goes_on(const struct choice *c, const struct backup_entry *earlier,
+                    const struct backup_entry *later)
+{
+    const struct backup_manifest *a = &earlier->manifest;
+    const struct backup_manifest *b = &later->manifest;
+    return backup_lineage_id(a) != backup_lineage_id(b) &&
+           backup_origin_match(&c->wish->origin, a) == BACKUP_MATCH_YES &&
+           backup_origin_match(&c->wish->origin, b) == BACKUP_MATCH_YES &&
+           backup_leads_to(&a->content, &b->content);
+}
+
 static const struct backup_entry *latest_head(const struct choice *c)
 {
     const struct backup_entry *best = NULL;
@@ -109,7 +123,13 @@ static const struct backup_entry *best_base(const struct choice *c, int64_t reac
                           backup_archive_holds(c->wish->archive, &e->manifest.content);
         const int rank = 2 * (int)backup_origin_match(&c->wish->origin, &e->manifest) + held;
         if (rank < best_rank) continue;
-        *equal = rank == best_rank && held ? best : NULL;
+        const bool ties = best != NULL && rank == best_rank && held;
+        if (!ties) {
+            *equal = NULL;
+        } else if (!goes_on(c, best, e)) {
+            if (goes_on(c, e, best)) continue;
+            *equal = best;
+        }
         best = e;
         best_rank = rank;
     }
@@ -124,7 +144,8 @@ static bool rivals(const struct choice *c, const struct backup_entry *chosen,
     const struct backup_cut *cut = c->wish->cut;
     if (head == NULL || head == chosen) return false;
     if (chosen == NULL) return true;
-    if (head->lineage != chosen->lineage) return !supersedes(c, chosen, head);
+    if (head->lineage != chosen->lineage)
+        return !supersedes(c, chosen, head) && !goes_on(c, head, chosen);
     if (cut != NULL && cut->verdict == BACKUP_CUT_CURRENT) return false;
     return head->manifest.content.index > c->reach;
 }
@@ -208,6 +229,7 @@ static int report_skipped(const struct choice *c, const struct backup_entry *cho
 {
     for (size_t i = c->catalog.count; i-- > 0;) {
         const struct backup_entry *e = &c->catalog.v[i];
+        if (chosen != NULL && e->lineage != 0 && goes_on(c, e, chosen)) continue;
         if (!may_be_newer(e, chosen)) {
             if (e->checked && e->rc == 0 && e->lineage != chosen->lineage) report_other(c, e);
         } else if (e->rc == 0 || e->rc == E_CORRUPT || e->rc == E_NOENT) {
@@ -220,12 +242,15 @@ static int report_skipped(const struct choice *c, const struct backup_entry *cho
     return 0;
 }
 
-static bool lacks_manifest(const struct backup_dir *d, const char *name)
+/* Returns whether `name` is a file without a manifest that was written after `e`. If `e` is NULL,
+ * only a file with a backup's name counts, so that a directory of other files gets a short error. */
+static bool is_later_loose(const struct backup_dir *d, const char *name,
+                           const struct backup_entry *e)
 {
-    struct backup_manifest m;
-    const char *suffix = backup_name_suffix(name, &m.sequence);
-    return suffix != NULL && wal_fs_has_prefix(suffix, ".db") &&
-           !wal_fs_has_suffix(suffix, ".part") && backup_manifest_of(d, name, &m) == E_NOENT;
+    int64_t sequence = 0;
+    if (backup_loose_kind(d, name) == BACKUP_NOT_LOOSE) return false;
+    if (backup_name_suffix(name, &sequence) != NULL) return has_later_name(name, e);
+    return e != NULL && backup_loose_time_ms(d, name) > e->manifest.taken.time_ms;
 }
 
 static int report_files_without_manifest(const struct choice *c, const struct backup_entry *chosen,
@@ -235,7 +260,7 @@ static int report_files_without_manifest(const struct choice *c, const struct ba
     int rc = wal_fs_list(c->dir->disk, c->dir->alloc, c->dir->path, &names, em);
     for (size_t i = 0; i < names.count; i++) {
         struct errmsg text;
-        if (!lacks_manifest(c->dir, names.v[i]) || !has_later_name(names.v[i], chosen)) continue;
+        if (!is_later_loose(c->dir, names.v[i], chosen)) continue;
         errmsg_set(&text, "skipping %s: it has no manifest; to restore it, name the file",
                    names.v[i]);
         c->wish->skipped(c->wish->arg, false, text.text);
@@ -383,26 +408,35 @@ static bool is_newer(const struct backup_entry *e, const struct backup_entry *ot
     return e->manifest.taken.time_ms > other->manifest.taken.time_ms;
 }
 
+/* A copy may have lost the times of its files, which the names of backups keep. */
+static bool is_written_before(const struct backup_dir *d, const char *a, const char *b)
+{
+    int64_t sequence = 0;
+    if (backup_name_suffix(a, &sequence) != NULL && backup_name_suffix(b, &sequence) != NULL)
+        return strcmp(a, b) < 0;
+    return backup_loose_time_ms(d, a) < backup_loose_time_ms(d, b);
+}
+
 /* Returns 1 if a file without a manifest is later than `newest`, which may be NULL. */
 static int name_later_file(const struct backup_dir *d, const struct backup_entry *newest,
-                           struct backup_name *out, struct errmsg *em)
+                           struct wal_path *out, struct errmsg *em)
 {
     struct wal_fs_names names = {0};
+    const char *last = NULL;
     int rc = wal_fs_list(d->disk, d->alloc, d->path, &names, em);
     for (size_t i = 0; i < names.count; i++) {
         const char *name = names.v[i];
-        if (!lacks_manifest(d, name) || !has_later_name(name, newest) ||
-            (rc > 0 && strcmp(name, out->text) < 0))
-            continue;
-        (void)snprintf(out->text, sizeof out->text, "%s", name);
-        rc = 1;
+        if (is_later_loose(d, name, newest) && (last == NULL || !is_written_before(d, name, last)))
+            last = name;
     }
+    const bool found = last != NULL;
+    if (found) rc = wal_fs_join(d->path, last, out, em);
     wal_fs_names_deinit(&names);
-    return rc;
+    return rc < 0 ? rc : found;
 }
 
 static int name_checked(const struct backup_dir *d, const struct backup_entry *e,
-                        struct backup_name *out, struct errmsg *em)
+                        struct wal_path *out, struct errmsg *em)
 {
     int rc = backup_file_check(d, e, em);
     if (rc == 0 && e->manifest.filtered) {
@@ -411,11 +445,11 @@ static int name_checked(const struct backup_dir *d, const struct backup_entry *e
         rc = E_UNSUPPORTED;
     }
     if (rc < 0) errmsg_prefix(em, "the newest backup, %s/%s", d->path, name_of(e));
-    if (rc == 0) memcpy(out->text, e->manifest.file, sizeof out->text);
+    if (rc == 0) rc = wal_fs_join(d->path, e->manifest.file, out, em);
     return rc == E_NOENT ? E_CORRUPT : rc;
 }
 
-int backup_newest(const struct backup_dir *d, struct backup_name *out, struct errmsg *em)
+int backup_newest(const struct backup_dir *d, struct wal_path *out, struct errmsg *em)
 {
     const struct backup_entry *newest = NULL;
     struct backup_catalog c;

@@ -5,6 +5,7 @@
 #include "backup/catalog.h"
 #include "backup/cut.h"
 #include "backup/origin.h"
+#include "wal/wal_fs.h"
 
 /* A restore that the user can ask for instead. */
 struct backup_option {
@@ -41,11 +42,11 @@ struct backup_wish {
 int backup_choose(const struct backup_dir *d, const struct backup_wish *wish,
                   struct backup_manifest *out, struct errmsg *em);
 
-/* Names the newest backup, even if it is suspect or has no manifest, for a verdict on it.
+/* Sets the path of the newest backup, even if it is suspect or has no manifest, for a verdict on it.
  *
  * Errors: E_NOTFOUND there is none; E_CORRUPT it does not match its manifest, is missing, or its
  *         manifest is damaged; E_UNSUPPORTED it is filtered; those of backup_catalog_read() and
  *         backup_file_check(). */
-int backup_newest(const struct backup_dir *d, struct backup_name *out, struct errmsg *em);
+int backup_newest(const struct backup_dir *d, struct wal_path *out, struct errmsg *em);
 
 #endif

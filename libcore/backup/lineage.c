@@ -70,8 +70,7 @@ static bool has_keys_of(const struct backup_content *a, const struct backup_cont
     return a->keys == b->keys || (a->unleased_keys < 0 && a->keys - 1 == b->keys);
 }
 
-/* Returns whether a cluster can get from the state `a` to `b`. */
-static bool leads_to(const struct backup_content *a, const struct backup_content *b)
+bool backup_leads_to(const struct backup_content *a, const struct backup_content *b)
 {
     if (a->index > b->index || a->revision > b->revision || a->term > b->term) return false;
     if (a->revision < b->revision) return a->index < b->index;
@@ -84,7 +83,7 @@ static bool leads_to(const struct backup_content *a, const struct backup_content
  * or writes into another directory. */
 static bool can_precede(const struct backup_manifest *a, const struct backup_manifest *b)
 {
-    if (!leads_to(&a->content, &b->content)) return false;
+    if (!backup_leads_to(&a->content, &b->content)) return false;
     if (a->content.index == b->content.index) return true;
     if (backup_same_boot(&a->taken, &b->taken)) return a->taken.uptime_ms <= b->taken.uptime_ms;
     return !a->lacks_branch || !backup_surely_before(b, a);
@@ -134,7 +133,7 @@ size_t backup_lineage_place(const struct backup_catalog *c, struct backup_manife
     for (size_t i = 0; i < c->count; i++) {
         const struct backup_entry *e = &c->v[i];
         if (!backup_same_branch(&e->manifest, &last->manifest)) continue;
-        if (e->lineage != last->lineage || !leads_to(&e->manifest.content, &m->content))
+        if (e->lineage != last->lineage || !backup_leads_to(&e->manifest.content, &m->content))
             *other = &e->manifest;
     }
     const uint64_t unused = (uint64_t)m->taken.time_ms << 16 | (uint16_t)m->sequence;

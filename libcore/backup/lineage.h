@@ -15,6 +15,9 @@ uint64_t backup_lineage_id(const struct backup_manifest *m);
 /* Returns whether two backups have the same cluster ID, lineage ID and branch. */
 bool backup_same_branch(const struct backup_manifest *a, const struct backup_manifest *b);
 
+/* Returns whether a cluster can get from the state `a` to `b`. */
+bool backup_leads_to(const struct backup_content *a, const struct backup_content *b);
+
 /* Sets `lineage` in the entries and `lineage_count`, and sorts them as catalog.h describes. */
 void backup_lineage_sort(struct backup_catalog *c);
 

@@ -75,7 +75,7 @@ static void offer_nothing(void *arg, struct backup_option option)
 {
 }
 
-static int choose(const struct offline_opts *o, const struct backup_dir *d, struct backup_name *out,
+static int choose(const struct offline_opts *o, const struct backup_dir *d, struct wal_path *out,
                   struct errmsg *em)
 {
     struct offline_opts opts = *o;
@@ -85,15 +85,13 @@ static int choose(const struct offline_opts *o, const struct backup_dir *d, stru
     if (o->takes_newest) return backup_newest(d, out, em);
     const int rc = backup_choose(d, &wish, &m, em);
     if (rc == E_INVAL) errmsg_advise(em, rc, "name one of the files");
-    if (rc == 0) memcpy(out->text, m.file, sizeof out->text);
-    return rc;
+    return rc < 0 ? rc : wal_fs_join(d->path, m.file, out, em);
 }
 
 int offline_find_backup(const struct offline_opts *o, const char *path, struct wal_path *out,
                         struct errmsg *em)
 {
     const struct backup_dir d = {o->disk, o->alloc, path};
-    struct backup_name name;
     struct disk_stat st;
     struct errmsg text;
     if (d.disk->stat(d.disk->arg, path, &st) < 0 || !st.is_dir) return 0;
@@ -106,8 +104,7 @@ int offline_find_backup(const struct offline_opts *o, const char *path, struct w
         return E_INVAL;
     }
     if (!has_backups(&d)) return 0;
-    int rc = choose(o, &d, &name, em);
-    if (rc == 0) rc = wal_fs_join(path, name.text, out, em);
+    const int rc = choose(o, &d, out, em);
     if (rc < 0) return rc;
     errmsg_set(&text, "reading the backup %s", out->text);
     if (o->note != NULL) o->note(o->warn_arg, text.text);

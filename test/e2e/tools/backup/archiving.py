@@ -33,6 +33,28 @@ def not_restored(folder, text, *words):
                    *words).stderr
 
 
+def one_archive_continues_both_sides_of_a_visit_to_upstream(folder):
+    """The conversion, and not upstream's server, ends the lineage."""
+    server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
+    archiver = follow(server.data, archive)
+    put(server, "key", "before")
+    backup(server, backups)
+    between = put(server, "key", "between")
+    server.stop()
+    run("etcd-utl", "migrate", server.data, "--to-storage=bbolt")
+    put(server.start(), "key", "back")
+    backup(server, backups)
+    put(server, "key", "last")
+    await_current(archive)
+    archiver.stop()
+    expect(len({m["history_id"] for m in manifests(backups)}), 2)
+    found, log = restored(folder, backups, "--replay", archive)
+    expect((found, "warning" in log), ({"key": "last"}, False), log)
+    expect_in(newest_file(backups), log)
+    expect(restored(folder, backups, "--replay", archive, f"--to-revision={between}")[0],
+           {"key": "between"})
+
+
 def a_backup_reports_the_lag(folder):
     server, backups, archive = member(folder), f"{folder}/backups", f"{folder}/archive"
 
@@ -370,6 +392,7 @@ def add(tap):
               [a_backup_reports_the_lag, a_restart_without_writes_is_no_gap,
                the_last_put_tells_histories_without_ids_apart,
                a_volume_that_was_rolled_back_is_another_history,
+               one_archive_continues_both_sides_of_a_visit_to_upstream,
                copying_a_stuck_member_does_not_hide_the_lag,
                the_archiver_follows_its_archive_to_another_disk,
                a_time_after_the_cut_gets_a_command_that_works,

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 from harness import BIN, ROOT, expect, expect_in
-from kit import add_cases, backup, flip, newest_file
+from kit import add_cases, backup, flip, newest_file, restored
 from tool_runs import Wal, member, put, refused, run, segments
 
 STATUS = ("etcd-utl", "snapshot", "status")
@@ -24,6 +24,26 @@ def two_backups(folder):
     run("etcd-wal", "archive", server.data, f"{backups}/wal")
     server.stop()
     return server, backups, files
+
+
+def a_newer_file_of_snapshot_save_is_named_and_verified(folder):
+    server, backups, (_, newest) = two_backups(folder)
+    saved = f"{backups}/before-the-upgrade"
+    server.start().ctl("snapshot", "save", saved)
+    os.utime(shutil.copy(saved, f"{backups}/old.db"), (1, 1))
+    for ignored in ("next.db.part", "before-the-upgrade.sha256"):
+        Path(backups, ignored).write_text("unfinished")
+    log = restored(folder, backups)[1]
+    expect(re.findall(r"warning: skipping (.*): it has no manifest", log), ["before-the-upgrade"])
+    expect_in(newest, log)
+    expect(run("etcd-snap", "list", backups).stdout.count("no manifest"), 2)
+    expect_in(f"{saved}: ok", run("etcd-snap", "verify", backups).stdout)
+    os.truncate(saved, 10000)
+    expect_in(f"{saved}: corrupt", run("etcd-snap", "verify", backups, status=3).stdout)
+    refused(1, saved, *STATUS, backups)
+    os.remove(saved)
+    os.truncate(f"{backups}/old.db", 0)
+    expect_in("old.db: corrupt", run("etcd-snap", "verify", backups, status=3).stdout)
 
 
 def each_reader_names_the_backup_that_it_takes(folder):
@@ -124,4 +144,5 @@ def add(tap):
     add_cases(tap, "reading",
               [each_reader_names_the_backup_that_it_takes, a_member_among_backups_is_refused,
                status_fails_for_a_wrong_checksum, etcd_wal_reads_a_pruned_archive,
+               a_newer_file_of_snapshot_save_is_named_and_verified,
                the_recipe_names_who_deleted_a_key])
