@@ -12,7 +12,7 @@ static double revision_of(const struct diagnosis_member *p)
 {
     struct prom_sample sample;
     size_t at = 0;
-    if (p->status == NULL || diagnosis_is_closed(p)) return -1;
+    if (p->status == NULL || p->proxy || diagnosis_is_closed(p)) return -1;
     return prom_next(p->metrics, METRIC, &at, &sample) ? sample.value : -1;
 }
 
@@ -74,9 +74,10 @@ static void report(struct diagnosis *d, const struct diagnosis__revisions *r, bo
     for (size_t i = 0; i < d->cluster->count; i++) {
         known += r->of[i] >= 0;
         if (r->of[i] >= 0 && differ) judge(d, r, i);
-        if (r->of[i] < 0 && d->cluster->members[i]->status != NULL && d->cluster->count > 1) {
+        const struct diagnosis_member *p = d->cluster->members[i];
+        if (r->of[i] < 0 && p->status != NULL && !p->proxy && d->cluster->count > 1) {
             diagnosis__find(
-                d, DIAGNOSIS_SKIPPED, d->cluster->members[i],
+                d, DIAGNOSIS_SKIPPED, p,
                 "let the member catch up; this check also needs /metrics at this endpoint",
                 "its auth revision was not compared");
         }

@@ -21,7 +21,7 @@ enum { ROUNDS_MAX = 3 }; /* of hashing, while compactions get in the way */
 static bool rests(const struct diagnosis_member *p, const Etcdserverpb__StatusResponse *before)
 {
     const Etcdserverpb__StatusResponse *now = p->status;
-    return now != NULL && now != before && !diagnosis_is_closed(p) &&
+    return now != NULL && now != before && !p->proxy && !diagnosis_is_closed(p) &&
            now->raftindex == before->raftappliedindex &&
            now->raftappliedindex == before->raftappliedindex &&
            now->header->revision == before->header->revision;
@@ -62,6 +62,12 @@ static void compare_revisions(struct diagnosis *d)
 
 /* --- hashes ----------------------------------------------------------------------------------- */
 
+/* A proxy may pass the read and the request for the hash to different members. */
+static bool is_hashed(const struct diagnosis_member *p)
+{
+    return p->serves && !p->proxy;
+}
+
 bool diagnosis_lacks_revision(const struct diagnosis *d, const struct diagnosis_member *m)
 {
     return m->read_rc == 0 && m->read_revision < d->hash_revision;
@@ -72,7 +78,7 @@ static struct diagnosis__hashed hashed_of(const struct diagnosis *d, size_t inde
     const struct diagnosis_member *p = d->cluster->members[index];
     const struct diagnosis_answer *a = &d->answers[index];
     const int64_t compacted = d->state->hashes.compacted;
-    if (!p->serves) return (struct diagnosis__hashed){.outcome = NO_HASH};
+    if (!is_hashed(p)) return (struct diagnosis__hashed){.outcome = NO_HASH};
     if (diagnosis_lacks_revision(d, p))
         return (struct diagnosis__hashed){.outcome = LACKS_REVISION, .revision = p->read_revision};
     if (a->hash == NULL) return (struct diagnosis__hashed){.outcome = NO_HASH, .rc = a->hash_rc};
@@ -100,7 +106,7 @@ static enum diagnosis_query ask_for_hashes(struct diagnosis *d, struct diagnosis
 {
     for (size_t i = 0; i < d->cluster->count; i++) {
         const struct diagnosis_member *p = d->cluster->members[i];
-        d->asked[i] = p->serves;
+        d->asked[i] = is_hashed(p);
         if (p->serves && p->status->header->revision > d->hash_revision)
             d->hash_revision = p->status->header->revision;
         if (r->of[i].outcome == HASHED && r->of[i].compacted > r->compacted)
@@ -165,7 +171,7 @@ static enum diagnosis_query begin_hashes(struct diagnosis *d, struct diagnosis__
 {
     r->compacted = -1;
     for (size_t i = 0; i < d->cluster->count; i++)
-        r->serving += d->cluster->members[i]->serves;
+        r->serving += is_hashed(d->cluster->members[i]);
     if (r->serving > 1) return ask_for_hashes(d, r);
     diagnosis__find(
         d, DIAGNOSIS_SKIPPED, NULL,
@@ -177,7 +183,7 @@ static enum diagnosis_query begin_hashes(struct diagnosis *d, struct diagnosis__
 static void compare_hashes(struct diagnosis *d, const struct diagnosis__hashes *r)
 {
     for (size_t i = 0; i < d->cluster->count; i++) {
-        if (d->cluster->members[i]->serves) judge_hash(d, r, i);
+        if (is_hashed(d->cluster->members[i])) judge_hash(d, r, i);
     }
     PASS(d, "%zu members agree at revision %" PRId64, r->serving, d->hash_revision);
     for (size_t i = 0; i < d->cluster->count; i++) {

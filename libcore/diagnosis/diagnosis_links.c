@@ -22,8 +22,8 @@ static struct label label_of(const char *name, const struct diagnosis_member *p)
 /* Members of different lineages refuse each other on purpose. */
 static bool takes_part(const struct diagnosis_member *p)
 {
-    return p->status != NULL && !diagnosis_is_brief(p->status) && !diagnosis_is_closed(p) &&
-           p->status->otherhistories == 0;
+    return p->status != NULL && !p->proxy && !diagnosis_is_brief(p->status) &&
+           !diagnosis_is_closed(p) && p->status->otherhistories == 0;
 }
 
 /* A member answers no client until it has first heard from a leader, which may be unable to reach

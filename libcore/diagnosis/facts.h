@@ -18,7 +18,8 @@ struct diagnosis_member {
     char name[DIAGNOSIS_NAME_BYTES];         /* or the ID in hexadecimal; "" if `id` is 0 */
     char endpoint[DIAGNOSIS_ENDPOINT_BYTES]; /* "": the member has never started */
     bool learner;
-    bool foreign;                                    /* the endpoint belongs to another cluster */
+    bool foreign; /* the endpoint belongs to another cluster */
+    bool proxy;   /* a gRPC proxy, named so and without an ID; any member may answer for it */
     const Etcdserverpb__StatusResponse *status;      /* with a header; NULL: `why` has the reason */
     const Etcdserverpb__MemberListResponse *members; /* or NULL */
     const Etcdserverpb__StatusResponse *split_off;   /* its status, if `foreign` with our ID */

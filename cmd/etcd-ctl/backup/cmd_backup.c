@@ -138,9 +138,10 @@ static void report(const struct backup_run *b)
     }
     text_size((uint64_t)m->file_bytes, size);
     cli_printf_visible(out, "Backup saved at %s/%s\n", b->dir.path, m->file);
-    cli_printf(out, "Revision %" PRId64 ", %" PRId64 " key%s, %s, from member %" PRIx64 ", ",
-               m->content.revision, m->content.keys, m->content.keys == 1 ? "" : "s", size,
-               m->member_id);
+    cli_printf(out, "Revision %" PRId64 ", %" PRId64 " key%s, %s, ", m->content.revision,
+               m->content.keys, m->content.keys == 1 ? "" : "s", size);
+    if (m->member_id != 0) cli_printf(out, "from member %" PRIx64 ", ", m->member_id);
+    if (m->member_id == 0) cli_put(out, "through a gRPC proxy, ");
     if (m->confirmed) cli_printf(out, "cross-checked with member %" PRIx64 "\n", m->confirmed_by);
     if (!m->confirmed) cli_put(out, "not cross-checked\n");
 }

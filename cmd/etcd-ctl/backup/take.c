@@ -38,8 +38,8 @@ static bool is_corrupt(struct probe *p)
         p->facts.status->n_errors > 0 ? ctl_alarms(p->ctl, PROBE_RPC(p), &ignored) : NULL;
     for (size_t i = 0; alarms != NULL && i < alarms->n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms->alarms[i];
-        if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && a->memberid == p->facts.id)
-            return true;
+        const bool may_answer = p->facts.proxy || a->memberid == p->facts.id;
+        if (a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT && may_answer) return true;
     }
     return false;
 }
@@ -61,7 +61,7 @@ static void examine(void *arg, struct probe *p, size_t index)
     p->facts.serves = false;
 }
 
-/* Those that serve first; then by fewer problems, followers, and more applied entries. */
+/* Those that serve first, and proxies last among them; then by fewer problems, followers, and more applied entries. */
 static int by_rank(const void *a, const void *b)
 {
     const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->facts.status;
@@ -70,6 +70,8 @@ static int by_rank(const void *a, const void *b)
     const bool y_leads = y->leader == y->header->member_id;
     const bool x_serves = (*(struct probe *const *)a)->facts.serves;
     if (x_serves != (*(struct probe *const *)b)->facts.serves) return x_serves ? -1 : 1;
+    const bool x_is_proxy = (*(struct probe *const *)a)->facts.proxy;
+    if (x_is_proxy != (*(struct probe *const *)b)->facts.proxy) return x_is_proxy ? 1 : -1;
     if (x->n_errors != y->n_errors) return x->n_errors < y->n_errors ? -1 : 1;
     if (x_leads != y_leads) return x_leads ? 1 : -1;
     return (x->raftappliedindex < y->raftappliedindex) -
@@ -139,7 +141,9 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
 {
     struct backup_manifest *m = &t->b->manifest;
     struct errmsg why = {"no other member is healthy"};
-    for (size_t i = 0; i < t->count; i++) {
+    if (source->facts.proxy)
+        errmsg_set(&why, "the gRPC proxy does not say which member has sent it");
+    for (size_t i = 0; i < t->count && !source->facts.proxy; i++) {
         struct probe *p = t->ranked[i];
         if (p->facts.id == source->facts.id || !p->facts.serves) continue;
         const Etcdserverpb__HashKVResponse *h = ask(t->b, p, &why);
@@ -156,7 +160,7 @@ static int confirm(struct taking *t, const struct probe *source, struct errmsg *
         m->confirmed_by = p->facts.id;
         return CLI_OK;
     }
-    if (t->survey.count > 1)
+    if (t->survey.count > 1 || source->facts.proxy)
         cli_warn(&t->b->ctl->err, "the backup is not cross-checked: %s", why.text);
     return CLI_OK;
 }
@@ -220,9 +224,12 @@ static enum attempt save_from(struct taking *t, struct probe *p, int fd, struct 
         errmsg_prefix(em, "cannot verify the snapshot");
         return MEMBER_FAILED;
     }
-    if (b->manifest.content.revision >= p->facts.status->header->revision) return SAVED;
+    /* Behind a proxy, another member may have served the read. */
+    int64_t reached = p->facts.status->header->revision;
+    if (p->facts.read_revision > reached) reached = p->facts.read_revision;
+    if (b->manifest.content.revision >= reached) return SAVED;
     errmsg_set(em, "the snapshot has revision %" PRId64 ", but the member was at %" PRId64,
-               b->manifest.content.revision, p->facts.status->header->revision);
+               b->manifest.content.revision, reached);
     return MEMBER_FAILED;
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/err.h"
 #include "diagnosis/links.h"
+#include "diagnosis/route.h"
 #include "os/heap.h"
 #include "os/thread.h"
 
@@ -104,6 +105,9 @@ static void query(void *arg, struct probe *p, size_t index)
     p->facts.members = ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);
     /* A member that has stopped while it joined lists nobody, not even itself. */
     if (p->facts.members != NULL && p->facts.members->n_members == 0) p->facts.members = NULL;
+    if (p->facts.members == NULL || !diagnosis_lists_proxies(p->facts.members)) return;
+    p->facts.members = NULL;
+    p->facts.proxy = p->facts.id == 0;
 }
 
 static void forget_responses(struct probe *p)
@@ -219,6 +223,8 @@ static void identify(struct survey *s)
             errmsg_set(&p->facts.why, "it belongs to cluster %" PRIx64 ", not %" PRIx64,
                        h->cluster_id, s->cluster_id);
             p->facts.status = NULL;
+        } else if (p->facts.proxy) {
+            (void)snprintf(p->facts.name, sizeof p->facts.name, "proxy");
         } else if (p->facts.id == 0) {
             p->facts.id = h->member_id;
             (void)snprintf(p->facts.name, sizeof p->facts.name, "%" PRIx64, p->facts.id);
@@ -254,7 +260,8 @@ static struct probe *find_probe(const struct survey *s, const Etcdserverpb__Memb
     for (size_t i = 0; i < s->count; i++) {
         struct probe *p = s->probes[i];
         if (p->facts.id == m->id) return p;
-        for (size_t k = 0; k < m->n_clienturls && p->facts.id == 0 && !p->facts.foreign; k++) {
+        for (size_t k = 0;
+             k < m->n_clienturls && p->facts.id == 0 && !p->facts.foreign && !p->facts.proxy; k++) {
             if (strcmp(without_scheme(p->facts.endpoint), without_scheme(m->clienturls[k])) == 0)
                 by_address = p;
         }

@@ -24,7 +24,7 @@ enum list { RIGHT_LIST, NO_LIST, M1_AS_LEARNER, WITHOUT_M1, LISTS };
 
 struct fake {
     int down; /* the error of its status request */
-    bool unstarted, nameless, foreign, login_stalls, learner, leaderless, brief;
+    bool unstarted, nameless, foreign, login_stalls, learner, leaderless, brief, proxy;
     bool busy; /* it has committed more than it has applied */
     int read_rc, later_read_rc, hash_rc, dial_rc;
     uint64_t behind;
@@ -129,7 +129,9 @@ static inline void make_member(struct world *w, size_t i)
     make_status(w, i);
     if (f->down < 0 || f->unstarted || f->foreign) return;
     m->status = &w->statuses[i][0];
-    if (!f->learner && f->list != NO_LIST) m->members = &w->lists[f->list];
+    m->proxy = f->proxy;
+    if (f->proxy) m->id = 0;
+    if (!f->learner && !f->proxy && f->list != NO_LIST) m->members = &w->lists[f->list];
     w->cluster.has_members |= m->members != NULL;
 }
 
