@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "ctl.h"
+#include "survey/roster.h"
 
 struct ctl_defrag_values {
     bool cluster;
@@ -24,65 +25,81 @@ static void tell(struct ctl *ctl, struct bytes endpoint, int64_t took_ns, const 
     (void)cli_out_flush(to);
 }
 
-/* Returns whether at least `percent` of the store is free, and otherwise prints so. */
-static bool is_worth_it(struct ctl *ctl, struct ctl_rpc *rpc, struct bytes endpoint,
+/* Returns whether at least `percent` of the store is free, and otherwise prints so. A member's
+ * status is read in any case: it was identified long ago, and a defragmentation does not say who
+ * has done it. */
+static bool is_worth_it(const struct roster *r, const struct roster_target *t, struct ctl_rpc *rpc,
                         int64_t percent, struct errmsg *em)
 {
-    if (percent == 0) return true;
-    const Etcdserverpb__StatusResponse *s = ctl_status(ctl, rpc, em);
+    const Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    if (percent == 0 && t->member == NULL) return true;
+    const Etcdserverpb__StatusResponse *s = roster_call(r, t, rpc, &request.base, em);
     if (s == NULL) return false;
     double free_bytes = (double)s->dbsize - (double)s->dbsizeinuse;
     int free_percent = s->dbsize > 0 && free_bytes > 0 ? (int)(100 * free_bytes / (double)s->dbsize)
                                                        : 0;
     if (free_percent >= percent) return true;
-    CLI_SAY(&ctl->out, "Skipped etcd member[%s]. %d%% of its store is free\n", cli_text(endpoint),
-            free_percent);
+    CLI_SAY(&r->ctl->out, "Skipped etcd member[%s]. %d%% of its store is free\n",
+            cli_text(t->endpoint), free_percent);
     return false;
 }
 
 /* Returns an exit code other than CLI_OK only if the command must end. */
-static int defragment(struct ctl *ctl, const struct ctl_defrag_values *v, struct bytes *endpoint,
-                      struct errmsg *em)
+static int defragment(const struct roster *r, const struct roster_target *t,
+                      int64_t min_free_percent, struct errmsg *em)
 {
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
-    const struct cli_words one = {endpoint, 1};
+    struct ctl *ctl = r->ctl;
     struct ctl_rpc rpc = {.client = NULL};
-    struct errmsg why = {""};
-    int status = ctl_dial(ctl, &one, &rpc.client, em, &rpc.rc);
-    if (status != CLI_OK && !ctl_skips_learner(ctl, v->cluster, *endpoint, rpc.rc)) return status;
+    const int status = roster_connect(r, t, &rpc, em);
+    if (status != CLI_OK && (t->member == NULL || rpc.rc == 0)) return status;
+    struct errmsg why = *em;
     ctl_forget_error(ctl, em);
-    if (status != CLI_OK) return CLI_OK;
     uint64_t start_ns = ctl_now_ns();
-    const bool done = is_worth_it(ctl, &rpc, *endpoint, v->min_free_percent, &why) &&
+    const bool done = status == CLI_OK && is_worth_it(r, t, &rpc, min_free_percent, &why) &&
                       ctl_call(ctl, &rpc, &request.base, &why) != NULL;
-    const bool failed = rpc.rc < 0 && !ctl_skips_learner(ctl, v->cluster, *endpoint, rpc.rc);
+    const bool failed = rpc.rc < 0 && !roster_skips(r, t, rpc.rc);
     if (failed) ctl_note_cause(ctl, &rpc, &why);
     if (done || failed)
-        tell(ctl, *endpoint, (int64_t)(ctl_now_ns() - start_ns), failed ? why.text : NULL);
+        tell(ctl, t->endpoint, (int64_t)(ctl_now_ns() - start_ns), failed ? why.text : NULL);
     client_free(rpc.client);
     return CLI_OK;
+}
+
+/* The members that run do not wait for one that is down. */
+static int defragment_all(struct roster *r, int64_t min_free_percent, struct errmsg *em)
+{
+    bool *done = arena_zero(&r->ctl->arena, r->count + 1);
+    int status = done == NULL ? cli_fail_rc(em, E_NOMEM) : CLI_OK;
+    for (size_t i = 0; i < r->count && status == CLI_OK; i++) {
+        done[i] = r->targets[i].settled;
+        if (done[i]) status = defragment(r, &r->targets[i], min_free_percent, em);
+    }
+    if (status == CLI_OK) roster_await(r);
+    for (size_t i = 0; i < r->count && status == CLI_OK; i++) {
+        if (!done[i]) status = defragment(r, &r->targets[i], min_free_percent, em);
+    }
+    return status;
 }
 
 static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_defrag_values *v = call->values;
-    struct cli_words endpoints;
+    struct roster r;
     if (v->min_free_percent < 0 || v->min_free_percent > 100)
         return cli_fail(em, CLI_BAD_ARGS, "`--min-free-percent` must be from 0 to 100");
-    int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
-    for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++)
-        status = defragment(ctl, v, &endpoints.items[i], em);
+    int status = roster_open(&r, ctl, call, &v->cluster, em);
+    if (status == CLI_OK) status = defragment_all(&r, v->min_free_percent, em);
     /* What went wrong was said above, so nothing more is. */
-    return status == CLI_OK && ctl->cause_rc < 0 ? (int)CLI_ERROR : status;
+    return roster_close(&r, status == CLI_OK && ctl->cause_rc < 0 ? (int)CLI_ERROR : status, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */
 
 #define AT(field) offsetof(struct ctl_defrag_values, field)
 static const struct cli_flag DEFRAG_ROWS[] = {
-    {"cluster", CLI_BOOL, 0, AT(cluster), NULL, "use all endpoints in the cluster's member list",
-     NULL},
+    {"cluster", CLI_BOOL, 0, AT(cluster), NULL, "visit each member of the cluster once", NULL},
     {"min-free-percent", CLI_INT, 0, AT(min_free_percent), NULL,
      "skip a member if less than this percentage of its store is free", NULL}};
 

@@ -7,6 +7,7 @@
 #include "os/heap.h"
 #include "os/thread.h"
 #include "pb/pack.h"
+#include "survey/roster.h"
 
 struct ctl_hashkv_values {
     int64_t revision;
@@ -14,51 +15,10 @@ struct ctl_hashkv_values {
 
 enum { ANSWER_BYTES_MAX = 64 * 1024 * 1024 };
 
-/* --- which endpoints -------------------------------------------------------------------------------- */
-
-static int from_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
-                        struct cli_words *out, struct errmsg *em)
+static int open_roster(struct roster *r, struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < r->n_members; i++)
-        count += r->members[i]->n_clienturls;
-    out->items = arena_new(&ctl->arena, (count + 1) * sizeof *out->items);
-    if (out->items == NULL) return cli_fail_rc(em, E_NOMEM);
-    out->count = 0;
-    for (size_t i = 0; i < r->n_members; i++) {
-        const Etcdserverpb__Member *m = r->members[i];
-        for (size_t k = 0; k < m->n_clienturls; k++) {
-            const char *url = m->clienturls[k];
-            if (ctl_skips_url(ctl, m, url)) {
-                cli_printf_visible(
-                    &ctl->err, "Skipped %s, which would get the credentials without TLS\n", url);
-                continue;
-            }
-            const int status = ctl_refuse_plain_url(ctl, url, em);
-            if (status != CLI_OK) return status;
-            out->items[out->count++] = bytes_str(url);
-        }
-    }
-    return CLI_OK;
-}
-
-int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
-                  struct cli_words *out, struct errmsg *em)
-{
-    int status = ctl_settings(ctl, call, em);
-    *out = ctl->globals.endpoints;
-    if (status != CLI_OK) return status;
-    if (!*cluster) return ctl_need_endpoints(out, em);
-    status = ctl_credentials(ctl, em);
-    if (status == CLI_OK &&
-        ctl_dial(ctl, &ctl->globals.endpoints, &ctl->client, em, NULL) != CLI_OK)
-        status = CLI_ERROR;
-    if (status != CLI_OK) return status;
-    ctl->shares_tls = true;
-    const Etcdserverpb__MemberListResponse *members = ctl_members(ctl, NULL, false, em);
-    if (members != NULL) return from_members(ctl, members, out, em);
-    errmsg_prefix(em, "failed to fetch endpoints from etcd cluster member list");
-    return CLI_ERROR;
+    const struct ctl_endpoint_values *v = call->group_values;
+    return roster_open(r, ctl, call, &v->cluster, em);
 }
 
 /* --- one after the other ------------------------------------------------------------------------------ */
@@ -75,14 +35,6 @@ struct query {
     struct errmsg login_why;
 };
 
-bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc)
-{
-    if (!cluster || rc != E_NOT_SUPPORTED_FOR_LEARNER) return false;
-    cli_printf_visible(&ctl->err, "Skipped %s, a learner that does not serve this request\n",
-                       cli_text(endpoint));
-    return true;
-}
-
 /* Returns whether the login that has failed with `em` concerns only its endpoint. The first such
  * failure is kept, and ends the command once the other endpoints have been asked. */
 static bool defers_login(const struct ctl *ctl, struct query *q, const struct errmsg *em)
@@ -97,43 +49,45 @@ static bool defers_login(const struct ctl *ctl, struct query *q, const struct er
 
 /* Queries one endpoint and prints a failure. Returns an exit code, which is CLI_OK unless the
  * command must end. */
-static int ask(struct ctl *ctl, bool cluster, struct bytes *endpoint, struct query *q,
+static int ask(const struct roster *r, const struct roster_target *t, struct query *q,
                struct errmsg *em)
 {
+    struct ctl *ctl = r->ctl;
     struct ctl_rpc rpc = {.client = NULL};
     struct errmsg why = {""};
-    int status = ctl_dial(ctl, &(struct cli_words){endpoint, 1}, &rpc.client, em, &rpc.rc);
-    const void *answer = status == CLI_OK ? ctl_call(ctl, &rpc, q->request, &why) : NULL;
+    int status = roster_connect(r, t, &rpc, em);
+    const void *answer = status == CLI_OK ? roster_call(r, t, &rpc, q->request, &why) : NULL;
     client_free(rpc.client);
-    if (ctl_skips_learner(ctl, cluster, *endpoint, rpc.rc)) {
+    if (roster_skips(r, t, rpc.rc)) {
         ctl_forget_error(ctl, em);
         return CLI_OK;
     }
-    if (status != CLI_OK && rpc.rc < 0 && defers_login(ctl, q, em)) {
+    if (status != CLI_OK && rpc.rc < 0 &&
+        (status == CLI_ERROR || defers_login(ctl, q, em) || t->member != NULL)) {
         why = *em;
         ctl_forget_error(ctl, em);
         status = CLI_OK;
     }
     if (answer != NULL) {
-        q->rows[q->count++] = (struct cli_response){*endpoint, {answer}};
+        q->rows[q->count++] = (struct cli_response){t->endpoint, {answer}};
     } else if (status == CLI_OK) {
         ctl_note_cause(ctl, &rpc, &why);
         cli_printf_visible(&ctl->err, "Failed to get the %s of endpoint %s (%s)\n", q->what,
-                           cli_text(*endpoint), why.text);
+                           cli_text(t->endpoint), why.text);
     }
     return status;
 }
 
-/* Queries all endpoints, and prints their responses. Returns an exit code. */
-static int ask_all(struct ctl *ctl, struct cli_call *call, struct query *q, struct errmsg *em)
+/* Queries all targets, and prints their responses. Returns an exit code. */
+static int ask_all(struct roster *r, struct query *q, struct errmsg *em)
 {
-    const struct ctl_endpoint_values *v = call->group_values;
-    struct cli_words endpoints;
-    int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
-    q->rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *q->rows);
+    struct ctl *ctl = r->ctl;
+    int status = CLI_OK;
+    q->rows = arena_new(&ctl->arena, (r->count + 1) * sizeof *q->rows);
     if (q->rows == NULL) return cli_fail_rc(em, E_NOMEM);
-    for (size_t i = 0; i < endpoints.count && status == CLI_OK; i++)
-        status = ask(ctl, v->cluster, &endpoints.items[i], q, em);
+    roster_await(r);
+    for (size_t i = 0; i < r->count && status == CLI_OK; i++)
+        status = ask(r, &r->targets[i], q, em);
     if (status == CLI_OK && (q->count > 0 || q->login.rc == 0))
         status = q->print(&ctl->printer, q->rows, q->count, em);
     if (q->login.rc == 0) return status;
@@ -148,9 +102,11 @@ static int ctl_endpoint_status(void *arg, struct cli_call *call, struct errmsg *
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     request.uncompressedsize = true;
     struct query q = {.what = "status", .request = &request.base, .print = cli_print_status};
-    int status = ask_all(ctl, call, &q, em);
+    struct roster r;
+    int status = open_roster(&r, ctl, call, em);
+    if (status == CLI_OK) status = ask_all(&r, &q, em);
     /* What went wrong was said above, so nothing more is. */
-    return status == CLI_OK && ctl->cause_rc < 0 ? CLI_ERROR : status;
+    return roster_close(&r, status == CLI_OK && ctl->cause_rc < 0 ? CLI_ERROR : status, em);
 }
 
 static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *em)
@@ -160,9 +116,12 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
     Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
     struct query q = {.what = "hash", .request = &request.base, .print = cli_print_hash};
     request.revision = v->revision;
-    int status = ask_all(ctl, call, &q, em);
-    if (status != CLI_OK || ctl->cause_rc == 0) return status;
-    return cli_fail(em, CLI_ERROR, "%s", ctl->cause.text);
+    struct roster r;
+    int status = open_roster(&r, ctl, call, em);
+    if (status == CLI_OK) status = ask_all(&r, &q, em);
+    if (status == CLI_OK && ctl->cause_rc < 0)
+        status = cli_fail(em, CLI_ERROR, "%s", ctl->cause.text);
+    return roster_close(&r, status, em);
 }
 
 /* --- all at once ----------------------------------------------------------------------------------------- */
@@ -170,7 +129,8 @@ static int ctl_endpoint_hashkv(void *arg, struct cli_call *call, struct errmsg *
 /* The check of one endpoint, in a thread of its own. */
 struct check {
     struct ctl *ctl;
-    struct bytes endpoint;
+    const struct roster *roster;
+    const struct roster_target *target;
     struct thread thread;
     bool started;
     bool alone; /* it is the command's only endpoint */
@@ -210,7 +170,7 @@ static void check_with(struct check *k)
     struct ctl_rpc aside = k->rpc;
     request.key = pb_binary(bytes_str("health"));
     uint64_t start = ctl_now_ns();
-    (void)ctl_call(k->ctl, &k->rpc, &request.base, &k->why);
+    (void)roster_call(k->roster, k->target, &k->rpc, &request.base, &k->why);
     k->took_ns = (int64_t)(ctl_now_ns() - start);
     const int rc = k->rpc.rc;
     const bool as_learner = rc == E_NOT_SUPPORTED_FOR_LEARNER && !k->alone;
@@ -229,11 +189,10 @@ static void check_with(struct check *k)
 static void check_one(void *arg)
 {
     struct check *k = arg;
-    const struct cli_words one = {&k->endpoint, 1};
     struct arena arena;
     arena_init(&arena, &os_heap, ANSWER_BYTES_MAX);
     k->rpc.arena = &arena;
-    if (ctl_dial(k->ctl, &one, &k->rpc.client, &k->why, &k->rpc.rc) == CLI_OK) check_with(k);
+    if (roster_connect(k->roster, k->target, &k->rpc, &k->why) == CLI_OK) check_with(k);
     client_free(k->rpc.client);
     arena_deinit(&arena);
 }
@@ -253,38 +212,44 @@ static void check_all(struct check *checks, size_t count)
     }
 }
 
-static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em)
+static int check_targets(struct roster *r, struct errmsg *em)
 {
-    struct ctl *ctl = arg;
-    const struct ctl_endpoint_values *v = call->group_values;
-    struct cli_words endpoints;
+    struct ctl *ctl = r->ctl;
     size_t count = 0;
-    int status = ctl_endpoints(ctl, call, &v->cluster, &endpoints, em);
-    if (status != CLI_OK) return status;
-    struct check *checks = arena_zero(&ctl->arena, (endpoints.count + 1) * sizeof *checks);
-    struct cli_health *rows = arena_new(&ctl->arena, (endpoints.count + 1) * sizeof *rows);
+    struct check *checks = arena_zero(&ctl->arena, (r->count + 1) * sizeof *checks);
+    struct cli_health *rows = arena_new(&ctl->arena, (r->count + 1) * sizeof *rows);
     if (checks == NULL || rows == NULL) return cli_fail_rc(em, E_NOMEM);
-    const bool alone = endpoints.count == 1 && !v->cluster;
-    for (size_t i = 0; i < endpoints.count; i++)
-        checks[i] = (struct check){.ctl = ctl, .endpoint = endpoints.items[i], .alone = alone};
-    check_all(checks, endpoints.count);
-    for (size_t i = 0; i < endpoints.count; i++) {
+    const bool alone = r->count == 1 && r->list == NULL;
+    roster_await(r);
+    for (size_t i = 0; i < r->count; i++)
+        checks[i] =
+            (struct check){.ctl = ctl, .roster = r, .target = &r->targets[i], .alone = alone};
+    check_all(checks, r->count);
+    for (size_t i = 0; i < r->count; i++) {
         const struct check *k = &checks[i];
         const bool healthy = k->why.text[0] == '\0';
-        if (ctl_skips_learner(ctl, v->cluster, k->endpoint, k->rpc.rc)) continue;
-        rows[count++] = (struct cli_health){k->endpoint, healthy, k->took_ns, k->why.text};
+        if (roster_skips(r, k->target, k->rpc.rc)) continue;
+        rows[count++] = (struct cli_health){k->target->endpoint, healthy, k->took_ns, k->why.text};
         if (!healthy) ctl_note_cause(ctl, &k->rpc, &k->why);
     }
-    status = cli_print_health(&ctl->printer, rows, count, &ctl->err, em);
+    const int status = cli_print_health(&ctl->printer, rows, count, &ctl->err, em);
     if (status != CLI_OK || ctl->cause.text[0] == '\0') return status;
     return cli_fail(em, CLI_ERROR, "unhealthy cluster");
 }
 
+static int ctl_endpoint_health(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    struct roster r;
+    int status = open_roster(&r, arg, call, em);
+    if (status == CLI_OK) status = check_targets(&r, em);
+    return roster_close(&r, status, em);
+}
+
 /* --- command table ---------------------------------------------------------------------------- */
 
-const struct cli_flag ctl_endpoint_rows[1] = {
-    {"cluster", CLI_BOOL, 0, offsetof(struct ctl_endpoint_values, cluster), NULL,
-     "use all endpoints in the cluster's member list", NULL}};
+const struct cli_flag ctl_endpoint_rows[1] = {{"cluster", CLI_BOOL, 0,
+                                               offsetof(struct ctl_endpoint_values, cluster), NULL,
+                                               "visit each member of the cluster once", NULL}};
 
 static const struct cli_flag HASHKV_ROWS[] = {{"rev", CLI_INT, 0,
                                                offsetof(struct ctl_hashkv_values, revision), NULL,
@@ -307,6 +272,8 @@ static const struct cli_command ENDPOINT_SUBS[] = {
                 "A learner cannot serve such a read, so the check fails if a learner is the only "
                 "endpoint. If there are several endpoints, a learner passes as long as it follows "
                 "a leader.\n\n"
+                "With --cluster, a member that was added and has not started is only named. Before "
+                "you stop a member, add --strict-exit, with which that is a failure.\n\n"
                 "Examples:\n"
                 "  etcd-ctl endpoint health --cluster",
      .run = ctl_endpoint_health},

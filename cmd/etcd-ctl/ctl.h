@@ -256,15 +256,6 @@ Etcdserverpb__StatusResponse *ctl_status(struct ctl *ctl, struct ctl_rpc *rpc, s
 /* Fails if the list is empty, as after `--endpoints "$UNSET"`. Returns an exit code. */
 int ctl_need_endpoints(const struct cli_words *endpoints, struct errmsg *em);
 
-/* The settings, and the endpoints they name: those given, or with `*cluster` those of all members. The flag is looked at
- * when the settings are complete, since a variable may have set it. Returns an exit code. */
-int ctl_endpoints(struct ctl *ctl, struct cli_call *call, const bool *cluster,
-                  struct cli_words *out, struct errmsg *em);
-
-/* Returns whether a command with --cluster skips an endpoint that has failed with `rc`, and prints
- * so: upstream's learners refuse logins and maintenance. */
-bool ctl_skips_learner(struct ctl *ctl, bool cluster, struct bytes endpoint, int rc);
-
 /* A snapshot on its way into a file that is open already. */
 struct ctl_download {
     struct client *client;

@@ -116,13 +116,11 @@ def a_password_prefers_an_advertised_https_url(folder):
         done = m.ctl(*PATIENCE, user, "endpoint", "status", "--cluster", check=False)
         expect((done.returncode, [line.split(",")[0] for line in done.stdout.splitlines()]),
                (0, [m.url]), done.stderr)
-        expect_in(f"Skipped {plain}", done.stderr)
         m.stop()
         m.add_flags(f"--advertise-client-urls={plain}").start()
         for words in (("endpoint", "status"), ("endpoint", "health"), ("defrag",)):
             done = m.ctl(*PATIENCE, user, *words, "--cluster", check=False)
-            expect((done.returncode, done.stdout), (2, ""), done.stderr)
-            expect_in(f"{plain} would get the credentials without TLS", done.stderr)
+            expect((done.returncode, plain in done.stdout), (0, False), done.stderr)
         expect(select.select([clear], [], [], 0)[0], [])
     m.stop()
     plain = f"http://127.0.0.1:{free_port()}"
