@@ -162,3 +162,44 @@ bool keytext_spares(const struct keytext_filter *filter, struct bytes name)
     return keytext_excludes(filter, name) ||
            (filter->skips_invalid && keytext_check_path(name, NULL) < 0);
 }
+
+/* --- patterns that start above the names ------------------------------------------------------ */
+
+/* Returns `path` without the empty parts and the "." that it begins with. */
+static struct bytes from_first_part(struct bytes path)
+{
+    size_t at = 0;
+    while (at < path.len &&
+           (path.data[at] == '/' || bytes_eq(keytext_part(path, at), bytes_str("."))))
+        at++;
+    return at == 0 ? path : bytes_of(path.data + at, path.len - at);
+}
+
+static struct bytes after_first_part(struct bytes path)
+{
+    return from_first_part(keytext_name(keytext_part(path, 0), path));
+}
+
+/* Both begin with a part. Gives what follows `root` in `pattern`, or nothing. */
+static struct bytes after_root(struct bytes pattern, struct bytes root)
+{
+    for (; is_from_top(root); root = after_first_part(root)) {
+        if (!bytes_eq(keytext_part(pattern, 0), keytext_part(root, 0))) return BYTES_EMPTY;
+        pattern = after_first_part(pattern);
+    }
+    const bool has_rest = pattern.len > root.len &&
+                          bytes_eq(bytes_of(pattern.data, root.len), root);
+    return has_rest ? keytext_name(root, pattern) : pattern;
+}
+
+bool keytext_repeats_root(struct bytes pattern, struct bytes root, struct keytext_start *out)
+{
+    pattern = from_first_part(pattern);
+    for (root = from_first_part(root); is_from_top(root); root = after_first_part(root)) {
+        const struct bytes rest = after_root(pattern, root);
+        if (rest.len == 0) continue;
+        *out = (struct keytext_start){keytext_part(pattern, 0), rest};
+        return true;
+    }
+    return false;
+}

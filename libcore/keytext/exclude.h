@@ -26,4 +26,14 @@ bool keytext_excludes(const struct keytext_filter *filter, struct bytes name);
  * file's and such names are skipped. */
 bool keytext_spares(const struct keytext_filter *filter, struct bytes name);
 
+/* Both point into the pattern. */
+struct keytext_start {
+    struct bytes top;  /* its first part */
+    struct bytes rest; /* what follows the root */
+};
+
+/* Returns whether `pattern` begins with the whole parts of `root` or the last of them, and continues
+ * below. `root` is a prefix, or a path with a final slash. Empty parts and "." do not count. */
+bool keytext_repeats_root(struct bytes pattern, struct bytes root, struct keytext_start *out);
+
 #endif

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "../keys/call.h"
+#include "exclude.h"
 #include "offline/db_tool.h"
 
 enum { BATCH_KEYS_MAX = 100 * 1000 /* --batch; servers accept 128 unless told otherwise */ };
@@ -210,7 +211,10 @@ static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struc
     if (status != CLI_OK) return status;
     if (only_lists && ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "`--dry-run` supports the formats simple and jsonl");
-    return bulk_check_format(ctl, em);
+    const struct key_pager stored = {.ctl = ctl, .prefix = r->prefix};
+    const struct exclude_scope scope = {b->o->dir, r->prefix, r->deletes ? &stored : NULL};
+    status = bulk_check_format(ctl, em);
+    return status == CLI_OK ? exclude_check(&r->filter, &scope, em) : status;
 }
 
 static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)

@@ -2,6 +2,7 @@
 #include "../keys/call.h"
 #include "../keys/get_show.h"
 #include "bulk.h"
+#include "exclude.h"
 #include "export.h"
 
 /* `export $UNSET --env -- ./server` would otherwise succeed without a word. */
@@ -13,11 +14,23 @@ static void warn_of_lone_command(struct export_job *job)
     job->prefix_may_be_command = false;
 }
 
+static int check_patterns(struct export_job *job, struct errmsg *em)
+{
+    const struct exclude_scope scope = {job->v->dir.len > 0 ? cli_text(job->v->dir) : NULL,
+                                        job->keys.prefix, &job->keys};
+    const int status = job->has_checked_patterns ? CLI_OK
+                                                 : exclude_check(&job->v->filter, &scope, em);
+    job->has_checked_patterns = status == CLI_OK;
+    return status;
+}
+
 int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg)
 {
     const struct bytes prefix = job->keys.prefix;
     struct key_pager pass = job->keys;
     struct pb_kv kv;
+    const int status = check_patterns(job, em);
+    if (status != CLI_OK) return status;
     int rc = key_pager_open(&pass, em);
     int failure = 0;
     while (rc == 0 && failure == 0 && (rc = key_pager_next(&pass, &kv, em)) == 0) {

@@ -20,6 +20,7 @@ struct export_job {
     const struct export_values *v;
     struct cli_words command;   /* may be empty */
     bool prefix_may_be_command; /* it came after --, and has not been read yet */
+    bool has_checked_patterns;
     /* Describes the keys, and is never opened itself. Its `revision` is 0 for the latest. */
     struct key_pager keys;
 };
@@ -29,7 +30,8 @@ struct export_job {
 typedef int (*export_fn)(void *arg, struct bytes name, struct bytes value, struct errmsg *em);
 
 /* Calls `each` for the keys that are not excluded, and sets `revision` and `total` of `job->keys`.
- * Returns an exit code; an error names the key (cmd_export.c). */
+ * It first calls exclude_check(), until that has succeeded. Returns an exit code; an error names the
+ * key (cmd_export.c). */
 int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg);
 
 /* Keeps what is printed from a pipe until it is complete, since a filter there may drop the marker

@@ -87,6 +87,37 @@ static void the_syntax_of_other_tools_is_refused(void **state)
     }
 }
 
+static void a_pattern_that_repeats_the_root_is_found(void **state)
+{
+    static const struct {
+        const char *pattern, *root, *top, *rest; /* NULL: it does not */
+    } ROWS[] = {{"conf/secrets", "conf/", "conf", "secrets"},
+                {"./conf//secrets/", "/srv/./conf//", "conf", "secrets/"},
+                {"/srv/conf/*.key", "/srv/conf/", "srv", "*.key"},
+                {"../conf/a", "/srv/x/../conf/", "..", "a"},
+                {"a/a/b", "/a/a/", "a", "b"},
+                {"/app/live", "app/", "app", "live"},
+                {"/cfg/APP_KEY", "/cfg/APP_", "cfg", "KEY"},
+                {"config/a", "conf/", NULL, NULL},
+                {"srv/a", "/srv/conf/", NULL, NULL},
+                {"a/conf/b", "conf/", NULL, NULL},
+                {"[c]onf/a", "conf/", NULL, NULL},
+                {"conf", "conf/", NULL, NULL},
+                {"/conf/", "conf/", NULL, NULL},
+                {"/a/b", "/", NULL, NULL},
+                {"a/b", "", NULL, NULL},
+                {"", "a/", NULL, NULL}};
+    for (size_t i = 0; i < COUNT(ROWS); i++) {
+        struct keytext_start s;
+        const bool repeats =
+            keytext_repeats_root(bytes_str(ROWS[i].pattern), bytes_str(ROWS[i].root), &s);
+        if (repeats != (ROWS[i].top != NULL)) fail_msg("%s gives %d", ROWS[i].pattern, repeats);
+        if (!repeats) continue;
+        assert_true(bytes_eq(s.top, bytes_str(ROWS[i].top)));
+        assert_string_equal(s.rest.data, ROWS[i].rest);
+    }
+}
+
 static void the_files_of_git_are_always_excluded(void **state)
 {
     static const char *const GIT[] = {".git", ".git/", ".git/HEAD", "a/b/.git", "a/.GIT/config"};
@@ -115,6 +146,7 @@ int main(void)
         cmocka_unit_test(a_path_has_limits),
         cmocka_unit_test(patterns_match_as_in_git),
         cmocka_unit_test(the_syntax_of_other_tools_is_refused),
+        cmocka_unit_test(a_pattern_that_repeats_the_root_is_found),
         cmocka_unit_test(the_files_of_git_are_always_excluded),
         cmocka_unit_test(an_invalid_name_is_spared_only_on_request),
     };

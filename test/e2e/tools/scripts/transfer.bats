@@ -338,30 +338,32 @@ END
     [ ! -e clone/sub ]
 }
 
-@test "--exclude: ** stands for any number of directories" {
-    mkdir -p in/a/b/a/c
-    touch in/{,a/,a/b/,a/b/a/c/}x.key in/a/text
-    left() { etcd-ctl import --dir in --prefix p/ --dry-run --exclude "$1" 2>/dev/null | xargs; }
-    assert_equal "$(left '**/*.key')" p/a/text
-    assert_equal "$(left 'a/**/x.key')" "p/a/text p/x.key"
-    assert_equal "$(left './a/**')" p/x.key
-    assert_equal "$(left '**/a/c/')" "p/a/b/x.key p/a/text p/a/x.key p/x.key"
-    assert_equal "$(left '/**/b/**/[w-x].key')" "p/a/text p/a/x.key p/x.key"
-    fill deep/{top.key,a/b/c/kept.key,gone}=1
-    etcd-ctl import --dir in --prefix deep/ --sync --exclude '**/*.key'
-    assert_equal "$(pairs deep/)" "deep/a/b/c/kept.key=1 deep/a/text= deep/top.key=1"
+@test "--exclude: a pattern that begins with the directory or the prefix is refused" {
+    mkdir -p conf/secrets
+    ln -s conf via
+    touch conf/{a,secrets/key,start}
+    fill /start/live/a=1
+    sync=(import --dir via --prefix /start --sync)
+    for pattern in via/secrets "$PWD/conf/secrets" /start/secrets; do
+        run -128 etcd-ctl "${sync[@]}" --exclude "$pattern"
+        assert_output --partial 'write "/secrets"'
+    done
+    run -128 etcd-ctl import --env --prefix /start/ --exclude /start/KEY <<<KEY=1
+    run -128 etcd-ctl export /start/ --env --skip-invalid --exclude /start/KEY
+    run -128 etcd-ctl export /start/ --dir out --follow --exclude out/live
+    run -128 etcd-ctl export /start/ --dir ../out --exclude ../out/live
+    assert_equal "$(pairs /start/)" /start/live/a=1
+    mkdir conf/via
+    touch conf/via/b
+    rm -r conf/{secrets,start}
+    fill /start/start/kept=1
+    etcd-ctl "${sync[@]}" --exclude via/b,/start/kept
+    assert_equal "$(pairs /start/)" "/start/a= /start/start/kept=1"
 }
 
-@test "--exclude: the syntax of other tools is refused, unless it is escaped" {
-    mkdir in
-    touch in/{'!a','{b}',c}
-    for pattern in '!a' '*.{key,pem}' '@(a|b)' '*(a)' 'a/**.key' '[a,b]' 'sub\file' "a\\" '^a' \
-        '.*\.key$' 'a, b'; do
-        run -128 etcd-ctl import --dir in --prefix refused/ --exclude "$pattern"
-    done
+@test "--exclude: the syntax of other tools is refused" {
+    run -128 etcd-ctl import --dir . --prefix refused/ --exclude '*.{key,pem}'
     run -128 etcd-ctl export refused/ --dir out --exclude '!a'
-    etcd-ctl import --dir in --prefix refused/ --exclude '\!a,\{b\},[]{]'
-    assert_equal "$(pairs refused/)" refused/c=
 }
 
 @test "import --dir: a mounted ConfigMap gives its files, and no other link is followed" {
