@@ -112,7 +112,7 @@ $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 $(CHECKS_AS_CAL
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -fsanitize-undefined-trap-on-error
 # These modules have no long loops in the gate, and compile a third faster with more calls.
 COLD_MODULES := audit backup cli client config discovery gateway health login offline otlp preflight \
-    print proxy relay sandbox server storage tls trace v2
+    print proxy relay sandbox server storage tls tool trace v2
 $(foreach d,cmd test/fuzz $(COLD_MODULES:%=libcore/%),build/gcc-address-undefined/$(d)/%.o): \
     CFLAGS_ALL += -fno-inline $(CHECKS_AS_CALLS)
 

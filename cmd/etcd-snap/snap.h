@@ -10,9 +10,9 @@
 #include "base/upstream.h"
 #include "cli/bar.h"
 #include "cli/command.h"
-#include "offline/db_tool.h"
 #include "offline/snap_look.h"
 #include "print/rows.h"
+#include "tool/db_tool.h"
 
 #define SNAP_TOOL_VERSION UPSTREAM_VERSION
 

@@ -11,13 +11,13 @@
 #include "cli/bar.h"
 #include "cli/command.h"
 #include "cli/out.h"
-#include "offline/db_tool.h"
-#include "offline/keys/du.h"
 #include "os/log.h"
+#include "tool/db_tool.h"
+#include "tool/du.h"
 
 #define UTL_VERSION UPSTREAM_VERSION
 
-/* Exit codes beside those of cli/cli.h and offline/db_tool.h: `check` found faults. */
+/* Exit codes beside those of cli/cli.h and tool/db_tool.h: `check` found faults. */
 enum { UTL_EXIT_CORRUPT = 3 };
 
 /* Values of the flags that every command takes. */

@@ -7,9 +7,9 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "offline/dir/paths.h"
-#include "offline/wal_dump.h"
 #include "os/disk.h"
 #include "os/heap.h"
+#include "tool/wal_dump.h"
 #include "wal.h"
 
 enum { DUMP_LOGS_USAGE = 2 };

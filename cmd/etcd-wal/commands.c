@@ -4,9 +4,9 @@
 #include "backup/archive.h"
 #include "base/err.h"
 #include "offline/dir/dir.h"
-#include "offline/wal_dump.h"
 #include "os/disk.h"
 #include "os/heap.h"
+#include "tool/wal_dump.h"
 #include "wal.h"
 #include "wal/wal.h"
 

@@ -13,12 +13,12 @@
 #include "offline/replay/evidence.h"
 #include "offline/replay/log.h"
 #include "offline/snap_look.h"
-#include "offline/wal_dump.h"
 #include "offline/wal_fix.h"
 #include "os/heap.h"
 #include "pb/raftpb.h"
 #include "pb_put.h"
 #include "simdisk.h"
+#include "tool/wal_dump.h"
 #include "wal_frames.h"
 
 enum { SNAP = 1, FRAMED = 2, HAS_END = 4, START_SHIFT = 3, SHOWN_ENTRIES = 3 };

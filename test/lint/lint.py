@@ -196,7 +196,7 @@ RESERVED = [
             "offline/archive/archive.c backup/archive.c",
             # Verification, and the commands that show records: `dump --raw` and `tail`.
             "offline/wal_check.c offline/wal_check_int.h offline/wal_rules.c offline/wal_behind.c",
-            "scrub/scrub_wal.c offline/wal_dump_raw.c offline/wal_follow.c",
+            "scrub/scrub_wal.c tool/wal_dump_raw.c offline/wal_follow.c",
         ),
         "is for repair, archiving and verification; read the raft log with wal/wal_log.h",
     ),

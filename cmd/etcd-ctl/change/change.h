@@ -8,8 +8,8 @@
 #define ETCD_CTL_CHANGE_CHANGE_H
 
 #include "../keys/sort.h"
-#include "offline/keys/diff.h"
 #include "plan/plan.h"
+#include "tool/diff.h"
 #include "writer.h"
 
 struct change {

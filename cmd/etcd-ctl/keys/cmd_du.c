@@ -1,8 +1,8 @@
 /* du: the size of a cluster's keys, by prefix. */
 #include "call.h"
-#include "offline/keys/du.h"
 #include "pager.h"
 #include "sort.h"
+#include "tool/du.h"
 
 struct du_values {
     struct offline_du_values du;

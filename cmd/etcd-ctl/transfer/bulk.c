@@ -9,7 +9,7 @@
 
 #include "../keys/call.h"
 #include "exclude.h"
-#include "offline/db_tool.h"
+#include "tool/db_tool.h"
 
 enum { BATCH_KEYS_MAX = 100 * 1000 /* --batch; servers accept 128 unless told otherwise */ };
 

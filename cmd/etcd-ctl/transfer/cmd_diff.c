@@ -4,8 +4,8 @@
 #include "../keys/pager.h"
 #include "../settings/context.h"
 #include "export_reader.h"
-#include "offline/keys/diff.h"
 #include "os/disk.h"
+#include "tool/diff.h"
 
 struct side {
     struct bytes name;

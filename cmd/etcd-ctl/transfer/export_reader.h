@@ -9,9 +9,9 @@
 #include "../ctl.h"
 #include "../input.h"
 #include "../keys/sort.h"
-#include "offline/db_tool.h"
 #include "pb/kv.h"
 #include "print/jsonl.h"
+#include "tool/db_tool.h"
 
 struct export_reader {
     /* Set by the caller, who zeroes the rest; borrowed until export_reader_close(): */

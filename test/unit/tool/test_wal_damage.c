@@ -3,9 +3,9 @@
 #include <json-c/json.h>
 
 #include "golden.h"
-#include "offline/wal_dump.h"
 #include "offline/wal_follow.h"
 #include "shared.h"
+#include "tool/wal_dump.h"
 #include "walkit.h"
 
 /* ---- each byte, each length ------------------------------------------------------------------------- */
@@ -299,5 +299,5 @@ int main(void)
         cmocka_unit_test(damaged_golden_logs_are_seen_through),
     };
     shared_select_cases();
-    return cmocka_run_group_tests_name("offline/wal_damage", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("tool/wal_damage", tests, NULL, NULL);
 }

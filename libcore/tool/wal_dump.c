@@ -5,11 +5,11 @@
 
 #include "base/assert.h"
 #include "base/err.h"
-#include "offline/wal_dump_int.h"
 #include "offline/wal_message.h"
 #include "offline/wal_record.h"
 #include "offline/wal_secrets.h"
 #include "snap/snap.h"
+#include "tool/wal_dump_int.h"
 #include "wal/wal_fs.h"
 #include "wal/wal_log.h"
 

@@ -2,8 +2,8 @@
  *
  * Only the prefixes of the current key are in memory; finished ones go to an external sort. It
  * needs no code that reads a store. Thread: one at a time. */
-#ifndef OFFLINE_KEYS_DU_H
-#define OFFLINE_KEYS_DU_H
+#ifndef TOOL_DU_H
+#define TOOL_DU_H
 
 #include "cli/command.h"
 #include "offline/db_sort.h"

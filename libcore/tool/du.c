@@ -2,7 +2,7 @@
  *
  * A record of the sort is the four sums, complemented so that the largest comes first, followed by
  * the prefix. */
-#include "offline/keys/du.h"
+#include "tool/du.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,8 +2,8 @@
  * its table of commands and hands a `struct offline_tool` to them.
  *
  * Data goes to `out`, words to `err`. Formats: simple, table, json, fields where they make sense, JSON lines for keys. */
-#ifndef OFFLINE_DB_TOOL_H
-#define OFFLINE_DB_TOOL_H
+#ifndef TOOL_DB_TOOL_H
+#define TOOL_DB_TOOL_H
 
 #include "cli/command.h"
 #include "offline/db_file.h"

@@ -1,9 +1,9 @@
 /* Shared by the two ways of dumping. */
-#ifndef OFFLINE_WAL_DUMP_INT_H
-#define OFFLINE_WAL_DUMP_INT_H
+#ifndef TOOL_WAL_DUMP_INT_H
+#define TOOL_WAL_DUMP_INT_H
 
 #include "base/arena.h"
-#include "offline/wal_dump.h"
+#include "tool/wal_dump.h"
 #include "wal/wal_read.h"
 
 struct offline__dump {

@@ -1,5 +1,5 @@
 /* Comparing two sorted streams of keys; see diff.h. */
-#include "offline/keys/diff.h"
+#include "tool/diff.h"
 
 #include "base/err.h"
 #include "pb/pack.h"

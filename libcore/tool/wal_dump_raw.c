@@ -2,10 +2,10 @@
 #include <inttypes.h>
 
 #include "base/err.h"
-#include "offline/wal_dump_int.h"
 #include "offline/wal_message.h"
 #include "offline/wal_record.h"
 #include "offline/wal_secrets.h"
+#include "tool/wal_dump_int.h"
 #include "wal/wal_fs.h"
 
 /* `name:N `, nothing for zero, as Go's text form of a message that leaves zeros out. */

@@ -1,10 +1,10 @@
 /* What `etcd-utl diff` and `etcd-ctl diff` share: a merge of two sorted streams of keys, in
  * constant memory, and its output. It needs no code that reads a store. Thread: one at a time. */
-#ifndef OFFLINE_KEYS_DIFF_H
-#define OFFLINE_KEYS_DIFF_H
+#ifndef TOOL_DIFF_H
+#define TOOL_DIFF_H
 
-#include "offline/db_tool.h"
 #include "pb/kv.h"
+#include "tool/db_tool.h"
 
 struct offline_key_stream {
     /* Returns the next key in ascending order, valid until the next call, or E_NOTFOUND. */

@@ -2,8 +2,8 @@
  *
  * The plain dump shows the entries that a member would start with, behind a head with the last hard state; so the
  * log is read twice, and memory stays that of one record. The raw one shows all records as they lie in the files. */
-#ifndef OFFLINE_WAL_DUMP_H
-#define OFFLINE_WAL_DUMP_H
+#ifndef TOOL_WAL_DUMP_H
+#define TOOL_WAL_DUMP_H
 
 #include <stdbool.h>
 #include <stdint.h>

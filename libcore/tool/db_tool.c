@@ -1,5 +1,5 @@
 /* Commands on store files; see db_tool.h. */
-#include "offline/db_tool.h"
+#include "tool/db_tool.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,8 +10,8 @@
 #include "offline/db_status.h"
 #include "offline/dir/backups.h"
 #include "offline/dir/current.h"
-#include "offline/keys/diff.h"
 #include "print/print.h"
+#include "tool/diff.h"
 
 enum { FAULTS_SHOWN_MAX = 1000 };
 
