@@ -25,7 +25,8 @@ void plan_note(struct plan *p, enum plan_note_kind kind, struct bytes key)
 /* Returns whether `key`, which has the prefix, is to it as /apple is to /app. */
 static bool is_sibling(struct bytes prefix, struct bytes key)
 {
-    return plan_ends_in_name(prefix) && key.len > prefix.len && key.data[prefix.len] != '/';
+    return prefix.len > 0 && key.len > prefix.len && key.data[prefix.len] != '/' &&
+           plan_ends_in_name(prefix);
 }
 
 static bool is_filtered(const struct plan_rules *r, struct bytes key)
@@ -34,20 +35,24 @@ static bool is_filtered(const struct plan_rules *r, struct bytes key)
 }
 
 /* A key holds or waits for the lock NAME if it is NAME/LEASE, and has that lease. */
-static bool is_of_own_lock(const struct plan *p, const struct pb_kv *kv)
+static bool is_of_lock(struct bytes own, const struct pb_kv *kv)
 {
-    const struct bytes own = p->rules.own_lock;
     char id[sizeof "ffffffffffffffff"];
     size_t len = own.len;
     while (len > 0 && own.data[len - 1] != '/')
         len--;
-    if (len == 0 || kv == NULL || !p->rules.compares || !plan__guards(p, PLAN_GUARD_OWN_LOCK))
-        return false;
-    if (kv->key.len < len || memcmp(kv->key.data, own.data, len) != 0) return false;
+    if (len == 0 || kv->key.len < len || memcmp(kv->key.data, own.data, len) != 0) return false;
     (void)snprintf(id, sizeof id, "%" PRIx64, (uint64_t)kv->lease);
     return bytes_eq(kv->key, own) ||
            (kv->lease != 0 &&
             bytes_eq(bytes_of(kv->key.data + len, kv->key.len - len), bytes_str(id)));
+}
+
+static inline bool is_of_own_lock(const struct plan *p, const struct pb_kv *kv)
+{
+    const struct plan_rules *r = &p->rules;
+    return r->own_lock.len > 0 && kv != NULL && r->compares &&
+           plan__guards(p, PLAN_GUARD_OWN_LOCK) && is_of_lock(r->own_lock, kv);
 }
 
 static bool copies_leases(const struct plan_rules *r)
@@ -162,14 +167,24 @@ static void decide_write(struct plan *p, struct plan_step *s, const struct pb_kv
     }
 }
 
+/* Returns the lease that the flags or the source give a put. */
+static int64_t offered_lease(const struct plan_rules *r, const struct pb_kv *wanted)
+{
+    return r->lease == 0 && copies_leases(r) ? wanted->lease : r->lease;
+}
+
+static bool keeps_lease(const struct plan_rules *r, const struct pb_kv *stored)
+{
+    return r->keep_leased && stored->lease != 0 && r->leases != PLAN_LEASES_IGNORED;
+}
+
 static int decide_put(struct plan *p, struct plan_step *s)
 {
     const struct plan_rules *r = &p->rules;
     const struct pb_kv was = s->stored != NULL ? *s->stored : (struct pb_kv){.lease = 0};
-    const int64_t offered = r->lease == 0 && copies_leases(r) ? s->wanted->lease : r->lease;
-    const bool keeps_lease = r->keep_leased && was.lease != 0 && r->leases != PLAN_LEASES_IGNORED;
+    const int64_t offered = offered_lease(r, s->wanted);
     int rc = 0;
-    s->kv.lease = keeps_lease ? was.lease : offered;
+    s->kv.lease = keeps_lease(r, &was) ? was.lease : offered;
     const bool is_equal = s->stored != NULL && was.lease == s->kv.lease &&
                           bytes_eq(was.value, s->kv.value);
     if (r->compares && r->condition == PLAN_IF_UNCHANGED &&

@@ -180,7 +180,8 @@ struct plan_op plan_prefix_guard(const struct plan *p, struct bytes end);
 /* --- the limits of a server ------------------------------------------------------------------- */
 
 /* Checks an operation of a dry run against a server's default limits. One that is too large by
- * itself gets PLAN_NOTE_TOO_LARGE; those of an atomic plan are added up instead. Errors: E_NOMEM. */
+ * itself gets PLAN_NOTE_TOO_LARGE; those of an atomic plan are added up instead.
+ * Errors: E_NOMEM. */
 int plan_weigh(struct plan *p, const struct plan_op *op);
 
 /* These return whether the transaction of an atomic plan exceeds the default of --max-txn-ops, or

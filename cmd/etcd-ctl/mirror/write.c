@@ -119,7 +119,7 @@ static int next_key(void *arg, struct pb_kv *out, struct errmsg *em)
     return rename_key(s->m, &out->key);
 }
 
-/* Gives the source to `c`. The destination is read at `stored_revision`, or with 0 at its latest. */
+/* Gives the source to `c`. The destination is read at `stored_revision`; 0 is its latest. */
 static int run_plan(struct mirror *m, struct change *c, const struct plan_rules *rules,
                     int64_t stored_revision, struct follow_mark *newest)
 {

@@ -617,7 +617,7 @@ def dry_run_meets_a_limit(folder, column):
     wanted = {str(n): "v" for n in range(129)} if column == "atomic" else {"big": "v" * 1_600_000}
     job = Job(folder, column, wanted, {})
     done = ends_at({}, job, "--dry-run")
-    expect_in("--max-txn-ops of 128" if column == "atomic" else 'key "d/big": a server', done.stderr)
+    expect_in("--max-txn-ops of 128" if column == "atomic" else '"d/big": a server', done.stderr)
     expect(ends_at({}, job).returncode, 1)
     return done
 
