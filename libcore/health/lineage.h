@@ -122,7 +122,7 @@ struct health_lineage_start {
     struct health_marks marks; /* as read from disk; they have a lineage only for HEALTH_PAST_RAN */
     uint64_t origin;           /* from health_lineage_origin() for HEALTH_PAST_BEGINNING, else 0 */
     bool restored;             /* that origin is of a store that was written */
-    bool raised;               /* that store ends with the row of a raised revision */
+    bool raised;               /* that restore has raised the revision */
     bool had_others;           /* the store lists another member, even a removed one */
     bool forced;               /* --force-new-cluster */
     bool listens;              /* a sole founder first waits for a leader that may know it */

@@ -33,3 +33,13 @@ int mvcc_raise(const struct backend *b, int64_t revision, struct errmsg *em)
     b->abort(w.tx);
     return rc;
 }
+
+bool mvcc_is_freshly_raised(const struct backend *b, struct backend_read *r, int64_t revision)
+{
+    uint8_t raw[REV_KEY_TOMB_BYTES];
+    const struct bytes key = mvcc__rev_key(revision, 0, false, raw);
+    struct bytes value;
+    if (b->get(r, TABLE_KEY, key, &value) < 0 || value.len > 0) return false;
+    const int rc = b->get(r, TABLE_META, bytes_str("finishedCompactRev"), &value);
+    return rc == E_NOTFOUND || (rc == 0 && !bytes_eq(value, key));
+}

@@ -16,4 +16,8 @@ int mvcc_raise_rows(int64_t revision, mvcc_raise_put put, void *arg);
  * Errors: those of the backend, which is then unchanged. */
 int mvcc_raise(const struct backend *b, int64_t revision, struct errmsg *em);
 
+/* Returns true if the store has been raised to `revision`, and has not run since. A later backup
+ * may end with the same rows, but has finished their compaction. A failed read gives false. */
+bool mvcc_is_freshly_raised(const struct backend *b, struct backend_read *r, int64_t revision);
+
 #endif

@@ -2,6 +2,7 @@
 #include "base/crc32c.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "mvcc/raise.h"
 #include "node/node_health.h"
 #include "snap/marker.h"
 #include "snap/marks.h"
@@ -26,15 +27,6 @@ static int hash_keys(const struct backend *b, struct backend_read *r, enum table
     return rc == E_NOTFOUND ? has_rows : rc;
 }
 
-/* A restore, ours or upstream's, raises the revision with an empty row. */
-static bool ends_with_raise(const struct backend *b, struct backend_read *r, int64_t revision)
-{
-    uint8_t key[17] = {[8] = '_'};
-    struct bytes row;
-    endian_store_be64(key, (uint64_t)revision);
-    return b->get(r, TABLE_KEY, bytes_of(key, sizeof key), &row) == 0 && row.len == 0;
-}
-
 /* Only what is equal in the backups of all members at one index counts, upstream's included: the
  * leases' IDs, the alarms, and the revision that every change of users and roles raises. */
 static int find_origin(const struct storage_loaded *store, struct health_lineage_start *out,
@@ -52,7 +44,7 @@ static int find_origin(const struct storage_loaded *store, struct health_lineage
     const bool has_leases = rc > 0;
     if (rc >= 0) rc = hash_keys(b, r, TABLE_ALARM, &crc);
     if (rc < 0) (void)backend_read_failed(b, r, rc, em);
-    if (rc >= 0) out->raised = ends_with_raise(b, r, mvcc_revision(store->mvcc));
+    if (rc >= 0) out->raised = mvcc_is_freshly_raised(b, r, mvcc_revision(store->mvcc));
     b->read_end(r);
     const struct mvcc_digest keys = mvcc_digest(store->mvcc);
     if (rc < 0) return rc;

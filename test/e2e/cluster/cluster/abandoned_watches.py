@@ -65,7 +65,13 @@ def only_for_an_hour(folder: str) -> None:
 
 
 def not_after_a_raise(folder: str) -> None:
-    expect(is_canceled(restored(folder, "--bump-revision=1000", "--mark-compacted")[0]), False)
+    """The next backup still ends with the row of that raise."""
+    member = restored(folder, "--bump-revision=1000", "--mark-compacted")[0]
+    until(lambda: "finished scheduled compaction" in member.log(), "the raise's compaction")
+    path = backup(member)
+    expect(is_canceled(member), False)
+    restore(member, path)
+    expect(is_canceled(member.start()), True, "after a restore of the next backup")
 
 
 def far_ahead_in_any_cluster(folder: str) -> None:
