@@ -58,6 +58,7 @@ struct backend_read {
     struct backend_read *next_taken; /* while the writer refreshes it */
     unsigned cursor_count;           /* open ones */
     atomic_bool open;                /* between begin and end, for counting */
+    _Atomic uint64_t txn_id;         /* of `txn` while it is open, for other threads */
     _Atomic uint64_t decompressed_bytes;
     /* By table. One block holds both, made on first use: most readers are never used. */
     struct backend_cursor **spare;

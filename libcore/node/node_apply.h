@@ -67,9 +67,10 @@ struct node_apply_opts {
     size_t client_url_count;
     struct node_ids *ids;
     struct node_status *status;
-    /* The store's bytes in use, which the driver updates before it reports a commit. Borrowed for
-     * life. NULL: no entry waits for the quota's sake (node_apply_quota.c). */
-    const _Atomic uint64_t *in_use_bytes;
+    /* Returns true while a read keeps pages that the quota counts from being used again. Apply
+     * actor. NULL: no entry waits for the quota's sake (node_apply_quota.c). */
+    bool (*has_old_reads)(void *arg);
+    void *old_reads_arg;
     const struct node_apply_observer *observer; /* may be NULL; borrowed for life */
 };
 

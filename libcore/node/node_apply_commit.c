@@ -94,11 +94,13 @@ void node__sealed(struct node_apply *n, const struct apply_output *out, size_t e
     if (mvcc_active_bytes(n->mvcc) >= early_commit_bytes(n)) n->commit.wanted = true;
 }
 
-/* What a commit takes along. */
+/* What a commit takes along. Beside an old read, a portion frees nothing, and grows the file by the
+ * pages that it rewrites. */
 static struct mvcc_portion *portion_due(const struct node_apply *n)
 {
     ASSERT(n->compaction.state != NODE__COMPACTION_COMMITTING);
-    return n->defrag.running != NULL ? NULL : n->compaction.portion;
+    if (n->defrag.running != NULL || node__backlog_wait(n) == NODE__WAITS_FOR_READS) return NULL;
+    return n->compaction.portion;
 }
 
 static bool commit_due(const struct node_apply *n)
@@ -172,7 +174,6 @@ static void end_job(struct node_apply *n)
     n->compaction.job = NULL;
     node__compaction_move(n, NODE__COMPACTION_IDLE);
     node__answer_compacted(n);
-    if (!mvcc_compact_pending(n->mvcc)) n->compaction.bytes_max = 0;
 }
 
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to)
@@ -220,7 +221,7 @@ bool node__background_step(struct node_apply *n)
     if (n->compaction.pruning) more |= prune(n);
     if (n->compaction.state != NODE__COMPACTION_REMOVED || n->compaction.pruning) return more;
     end_job(n);
-    return more || n->compaction.holds_entries;
+    return more || node__backlog_wait(n) != NODE__WAITS_NOT;
 }
 
 void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion)

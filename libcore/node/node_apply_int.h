@@ -138,6 +138,7 @@ struct node_apply {
     struct node__damage damage;
     struct node__commit commit;
     struct node__compaction compaction;
+    struct node__backlog backlog;
     struct node__defrag defrag;
     enum node_space space;
 

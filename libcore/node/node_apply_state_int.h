@@ -42,12 +42,17 @@ struct node__compaction {
     struct mvcc_portion *portion; /* only when LISTED or COMMITTING */
     bool pruning; /* the index, from the listing of the last portion on, and beside its commit */
     int64_t prune_longest_ns;
-    /* For node_apply_quota.c. */
-    uint64_t bytes_max;       /* in use and in the runs, up to `backlog_index`; 0: not decided */
-    raft_index backlog_index; /* committed in the cluster when that bound was set */
-    raft_index idle_index;    /* applied when the next one had not begun; 0: it has */
-    int64_t idle_ns;          /* when the store last lacked that index */
-    bool holds_entries;
+};
+
+enum node__wait { NODE__WAITS_NOT, NODE__WAITS_FOR_COMPACTION, NODE__WAITS_FOR_READS };
+
+/* Entries that were all committed before the first was applied (node_apply_quota.c). */
+struct node__backlog {
+    raft_index last_index;
+    uint64_t bytes_max; /* as the quota counts them; beyond it, entries wait */
+    bool compacting;    /* a compaction was pending at the last entry */
+    enum node__wait wait;
+    raft_index waiting_index; /* the entry for which `wait` was decided */
 };
 
 struct node__commit {
@@ -90,9 +95,11 @@ struct node__damage {
     raft_index store_index; /* of the donor's store that is ready; 0: none */
 };
 
-/* Returns false while the committed entry `e` must wait for a commit or a compaction, lest the
- * member exceed a quota that the others have kept. */
+/* Returns false while the committed entry `e` must wait for space in the store, lest the member
+ * exceed a quota that the others have kept. */
 bool node__admit_growth(struct node_apply *n, const struct raft_entry *e);
+/* Returns what the next entry waits for, other than a commit. */
+enum node__wait node__backlog_wait(const struct node_apply *n);
 
 void node__store_move(struct node_apply *n, enum node__store_phase to);
 void node__compaction_move(struct node_apply *n, enum node__compaction_state to);

@@ -116,15 +116,22 @@ static void yield_to_requests(struct node_apply *n)
     }
 }
 
-/* Responses that hold the compaction back then release their pins (rpc/send/spool.h). */
+static void publish(_Atomic bool *shown, bool value)
+{
+    ASSERT(shown != NULL);
+    if (value != atomic_load(shown)) atomic_store(shown, value);
+}
+
+/* Responses that hold the compaction back then release their pins (rpc/send/spool.h), and slow
+ * snapshots that hold entries back are ended (rpc/send/reader.h). */
 static void publish_waiting(struct node_apply *n)
 {
-    _Atomic bool *shown = &n->opts.status->compaction_awaited;
+    const enum node__wait backlog = node__backlog_wait(n);
     struct list *defrags = &n->defrag.waiting; /* an automatic one is first only if alone */
     const bool asked = !list_empty(defrags) && !node__waiter_of(defrags->next)->gives_way;
-    const bool waits = asked || !list_empty(&n->compacting);
-    const bool awaited = waits && mvcc_compact_pending(n->mvcc);
-    if (awaited != atomic_load(shown)) atomic_store(shown, awaited);
+    const bool waits = asked || !list_empty(&n->compacting) || backlog != NODE__WAITS_NOT;
+    publish(&n->opts.status->compaction_awaited, waits && mvcc_compact_pending(n->mvcc));
+    publish(&n->opts.status->reads_awaited, backlog == NODE__WAITS_FOR_READS);
 }
 
 void node__store_waits_step(struct node_apply *n)

@@ -115,7 +115,8 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
         .client_url_count = c->advertise_client_urls.count,
         .ids = &s->ids,
         .status = &s->status,
-        .in_use_bytes = &s->store.db_in_use_bytes,
+        .has_old_reads = server__store_has_old_reads,
+        .old_reads_arg = s,
         .observer = &s->apply.observer};
     server__observe(s);
     int rc = storage_new_apply(&st->files, &st->store.state, &o, &s->apply.node, em);

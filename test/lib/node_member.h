@@ -116,7 +116,8 @@ struct member_world {
     int64_t rare_commit_interval_ns;
     int64_t checkpoint_interval_ns; /* of leases */
     int64_t quota_bytes;
-    _Atomic uint64_t in_use_bytes;
+    uint64_t store_bytes; /* that a commit reports; 0: 4096 */
+    bool has_old_reads;
     bool plant_reply_before_sync;
     bool plant_store_ahead;
 
@@ -298,6 +299,11 @@ static inline struct member_client *member_compaction(struct member_world *w, in
     etcdserverpb__internal_raft_request__init(&req);
     req.compaction = &compaction;
     return member_propose(w, c, member_pack(w, &req, c->waiter.request_id));
+}
+
+static inline bool member_has_old_reads(void *world)
+{
+    return ((const struct member_world *)world)->has_old_reads;
 }
 
 /* Calls node_apply_defragment() or node_apply_await_commit(). */
@@ -516,7 +522,7 @@ static inline void member_commit(struct member_world *w)
     if (w->portion != NULL) MEMBER_MUST(mvcc_portion_write(w->portion, b, tx, &em) == 0);
     MEMBER_MUST(b->commit(tx, &em) == 0);
     w->commit_waits = false;
-    node_apply_committed(w->apply, w->run, w->portion, 4096);
+    node_apply_committed(w->apply, w->run, w->portion, w->store_bytes > 0 ? w->store_bytes : 4096);
     w->run = NULL;
     w->portion = NULL;
 }
@@ -697,7 +703,8 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .client_url_count = 1,
         .ids = &w->ids,
         .status = &w->status,
-        .in_use_bytes = &w->in_use_bytes,
+        .has_old_reads = member_has_old_reads,
+        .old_reads_arg = w,
     };
     return node_apply_new(&ao, start, &w->apply, em);
 }

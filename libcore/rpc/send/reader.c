@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "mvcc/replace.h"
+#include "node/node.h"
 #include "node/node_admit.h"
 #include "node/node_space.h"
 #include "rpc/rpc.h"
@@ -136,6 +137,8 @@ static const char *reason_of_snapshot(const struct rpc_reader *r, const struct r
     if (atomic_load(&all->map_blocked)) return "its snapshot keeps the store's map from growing";
     if (defragmented && atomic_load(&all->defragmentation_blocked))
         return "its snapshot blocks a defragmentation";
+    if (!replaced && r->member->node != NULL && atomic_load(&r->member->node->reads_awaited))
+        return "its snapshot keeps the member from catching up";
     if (replaced && spare_disk_bytes(now) < 0) return "disk space is short";
     return growth_is_spent(&r->space, now) ? "its snapshot makes the store grow" : NULL;
 }

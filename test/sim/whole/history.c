@@ -52,7 +52,6 @@ void history_measure(struct host *h, struct backend_memory *store, bool copy)
     struct history *y = &h->p->history;
     if (y->policy.opts.threshold == 0) return;
     y->in_use_bytes = bytes_of_rows(h->sim, count_rows(store));
-    y->shown_bytes = (uint64_t)y->in_use_bytes;
     if (copy || y->in_use_bytes > h->file_bytes) h->file_bytes = y->in_use_bytes;
 }
 
@@ -179,11 +178,16 @@ int64_t history_step(struct host *h)
     return action.compact_at;
 }
 
+bool history_has_old_reads(void *process)
+{
+    return ((const struct process *)process)->defragmenting;
+}
+
 static bool excuses_growth(const struct host *h)
 {
     const struct process *p = h->p;
-    return p->history.switching || p->defragmenting || atomic_load(&p->status.damaged) ||
-           h->wal_full || h->store_full || h->over_quota ||
+    return p->history.switching || atomic_load(&p->status.damaged) || h->wal_full ||
+           h->store_full || h->over_quota ||
            alarm_has(apply_alarms(node_apply_core(p->apply)), ALARM_NOSPACE);
 }
 
@@ -205,12 +209,12 @@ void history_check_growth(struct host *h)
     if (g->applied == 0) g->backlog = own > leaders ? own : leaders;
     g->applied = host_index(h);
     g->excused |= excuses_growth(h) || g->applied >= g->backlog || g->from_bytes >= quota;
-    if (!g->settled && g->from_bytes < y->in_use_bytes) g->from_bytes = y->in_use_bytes;
+    if (!g->settled && g->from_bytes < h->file_bytes) g->from_bytes = h->file_bytes;
     g->settled |= entries > 0;
     const int64_t from = g->from_bytes > quota / 2 ? g->from_bytes : quota / 2;
     const bool beyond = g->running > 0 && g->running > mvcc_compact_finished(h->p->mvcc) &&
                         !g->excused &&
-                        y->in_use_bytes > from + (from < quota ? (quota - from) / 2 : 0);
+                        h->file_bytes > from + (from < quota ? (quota - from) / 2 : 0);
     g->beyond = beyond ? g->beyond + entries : 0;
     if (g->beyond > 1)
         world_fail(&h->sim->world, "quota: member %" PRIu64 " outruns its compaction", h->id);

@@ -1,4 +1,4 @@
-/* Entries that wait for a commit or a compaction, so that the member stays within its quota. */
+/* Entries that wait for space in the store, so that the member stays within its quota. */
 #include "node_member.h"
 
 enum { QUOTA = 8000, STORE_BYTES = 4096 /* as member_commit() reports */ };
@@ -64,30 +64,56 @@ static void fall_behind(void)
     w.status.health.leader_commit = w.status.commit + 100;
 }
 
-/* The compaction is applied with `from` percent in use, and the puts beside it add ten. */
-static struct member_client *grow_beside_a_compaction(unsigned from)
+static void set_store(unsigned percent)
 {
-    w.in_use_bytes = QUOTA * from / 100;
+    w.store_bytes = QUOTA * percent / 100;
+    apply_set_store_bytes(node_apply_core(w.apply), w.store_bytes);
+}
+
+/* Applies a compaction and a put, and commits them. The compaction removes nothing yet. */
+static void begin_a_compaction(void)
+{
     (void)member_compaction(&w, mvcc_revision(w.mvcc));
+    apply_proposals();
+    member_commit(&w);
     assert_true(is_applied(member_put(&w, 1)));
     member_commit(&w);
-    w.in_use_bytes = QUOTA * (from + 10) / 100;
-    return member_put(&w, 1);
 }
 
 static struct member_client *put_beside_a_compaction(void)
 {
     fall_behind();
-    struct member_client *c = grow_beside_a_compaction(70);
+    set_store(70);
+    begin_a_compaction();
+    set_store(80);
+    struct member_client *c = member_put(&w, 1);
     assert_false(is_applied(c));
     return c;
 }
 
-static void a_member_that_keeps_up_waits_for_no_compaction(void **state)
+static void expect_waiting(const struct member_client *c)
 {
-    (void)grow_beside_a_compaction(70);
-    assert_true(is_applied(member_put(&w, 1)));
-    w.in_use_bytes = QUOTA - 1;
+    member_tick(&w, 20 * MEMBER_TICK_NS);
+    member_settle(&w);
+    assert_false(is_applied(c));
+}
+
+static void expect_applied(const struct member_client *c)
+{
+    member_tick(&w, MEMBER_TICK_NS);
+    member_settle(&w);
+    assert_int_equal(c->state, CLIENT_DONE);
+    assert_int_equal(c->error, 0);
+    assert_false(atomic_load(&w.status.compaction_awaited));
+    assert_false(atomic_load(&w.status.reads_awaited));
+}
+
+static void a_member_that_keeps_up_waits_for_no_compaction_or_read(void **state)
+{
+    w.has_old_reads = true;
+    set_store(70);
+    begin_a_compaction();
+    set_store(90);
     assert_true(is_applied(member_put(&w, 1)));
     assert_true(mvcc_compact_pending(w.mvcc));
 }
@@ -95,7 +121,14 @@ static void a_member_that_keeps_up_waits_for_no_compaction(void **state)
 static void a_store_beyond_the_quota_waits_for_no_compaction(void **state)
 {
     fall_behind();
-    assert_true(is_applied(grow_beside_a_compaction(100)));
+    set_store(100);
+    (void)member_compaction(&w, mvcc_revision(w.mvcc));
+    apply_proposals();
+    const int64_t before = mvcc_revision(w.mvcc);
+    set_store(110);
+    (void)member_put(&w, 1);
+    apply_proposals();
+    assert_int_equal(mvcc_revision(w.mvcc), before + 1);
 }
 
 static void entries_wait_for_the_end_of_a_compaction(void **state)
@@ -103,40 +136,68 @@ static void entries_wait_for_the_end_of_a_compaction(void **state)
     const struct member_client *c = put_beside_a_compaction();
     member_tick(&w, 20 * MEMBER_TICK_NS);
     assert_false(is_applied(c));
-    member_settle(&w);
-    assert_int_equal(c->state, CLIENT_DONE);
-    assert_int_equal(c->error, 0);
+    expect_applied(c);
 }
 
-static void entries_take_the_pages_that_it_frees(void **state)
+static void entries_take_the_free_pages_of_the_file(void **state)
 {
-    const struct member_client *c = put_beside_a_compaction();
-    w.in_use_bytes = QUOTA * 70 / 100;
-    assert_true(is_applied(c));
+    fall_behind();
+    set_store(90);
+    begin_a_compaction();
+    assert_true(is_applied(member_put(&w, 1)));
     assert_true(mvcc_compact_pending(w.mvcc));
 }
 
-static void a_slow_reader_holds_entries_for_one_election_timeout(void **state)
+static void a_further_compaction_lets_the_file_grow_no_further(void **state)
+{
+    expect_applied(put_beside_a_compaction());
+    (void)member_compaction(&w, mvcc_revision(w.mvcc));
+    apply_proposals();
+    member_commit(&w);
+    assert_false(is_applied(member_put(&w, 1)));
+}
+
+static void entries_wait_for_a_range_and_hurry_it(void **state)
 {
     struct mvcc_view reader;
     assert_int_equal(mvcc_view_open(w.mvcc, 2, &reader), 0);
     const struct member_client *c = put_beside_a_compaction();
-    member_tick(&w, 10 * MEMBER_TICK_NS);
-    assert_true(is_applied(c));
+    expect_waiting(c);
+    assert_true(atomic_load(&w.status.compaction_awaited));
+    assert_false(atomic_load(&w.status.reads_awaited));
     mvcc_view_close(&reader);
+    expect_applied(c);
 }
 
-static void entries_wait_for_a_slow_commit_of_the_compactions_entry(void **state)
+static void entries_wait_for_a_defragmentation(void **state)
 {
-    fall_behind();
-    w.in_use_bytes = QUOTA * 70 / 100;
-    (void)member_compaction(&w, mvcc_revision(w.mvcc));
-    assert_true(is_applied(member_put(&w, 1)));
-    w.in_use_bytes = QUOTA * 80 / 100;
+    (void)member_maintain(&w, node_apply_defragment);
+    member_settle(&w);
+    const struct member_client *c = put_beside_a_compaction();
+    expect_waiting(c);
+    member_defragmented(&w, 0);
+    expect_applied(c);
+}
+
+static void entries_wait_for_an_old_read_after_the_compaction(void **state)
+{
+    expect_applied(put_beside_a_compaction());
+    w.has_old_reads = true;
     const struct member_client *c = member_put(&w, 1);
-    assert_false(is_applied(c));
-    member_tick(&w, 20 * MEMBER_TICK_NS);
-    assert_false(is_applied(c));
+    expect_waiting(c);
+    assert_true(atomic_load(&w.status.reads_awaited));
+    w.has_old_reads = false;
+    expect_applied(c);
+}
+
+static void the_compaction_waits_for_that_read_too(void **state)
+{
+    w.has_old_reads = true;
+    const struct member_client *c = put_beside_a_compaction();
+    expect_waiting(c);
+    assert_true(mvcc_compact_pending(w.mvcc));
+    w.has_old_reads = false;
+    expect_applied(c);
 }
 
 static void no_entry_waits_on_a_low_disk(void **state)
@@ -151,12 +212,15 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, begin, end)
     const struct CMUnitTest tests[] = {
         T(the_runs_never_fill_the_quota),
-        T(a_member_that_keeps_up_waits_for_no_compaction),
+        T(a_member_that_keeps_up_waits_for_no_compaction_or_read),
         T(a_store_beyond_the_quota_waits_for_no_compaction),
         T(entries_wait_for_the_end_of_a_compaction),
-        T(entries_take_the_pages_that_it_frees),
-        T(a_slow_reader_holds_entries_for_one_election_timeout),
-        T(entries_wait_for_a_slow_commit_of_the_compactions_entry),
+        T(entries_take_the_free_pages_of_the_file),
+        T(a_further_compaction_lets_the_file_grow_no_further),
+        T(entries_wait_for_a_range_and_hurry_it),
+        T(entries_wait_for_a_defragmentation),
+        T(entries_wait_for_an_old_read_after_the_compaction),
+        T(the_compaction_waits_for_that_read_too),
         T(no_entry_waits_on_a_low_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

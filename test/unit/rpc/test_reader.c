@@ -132,6 +132,19 @@ static void a_blocked_defragmentation_ends_the_readers_of_the_old_file(void **st
     ends_only_if_slow(&old);
 }
 
+static void waiting_entries_end_a_slow_snapshot_of_the_present_file(void **state)
+{
+    static struct node_status node;
+    struct world *w = *state;
+    w->member.node = &node;
+    struct rpc_reader old = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->all.defragmentations++;
+    struct rpc_reader present = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    node.reads_awaited = true;
+    assert_false(rpc__reader_must_end(&old, true));
+    ends_only_if_slow(&present);
+}
+
 static void a_series_of_snapshots_grows_the_store_only_halfway(void **state)
 {
     struct world *w = *state;
@@ -175,6 +188,7 @@ int main(void)
         CASE(short_memory_ends_all_but_files),
         CASE(a_short_disk_ends_those_that_hold_a_file),
         CASE(a_blocked_defragmentation_ends_the_readers_of_the_old_file),
+        CASE(waiting_entries_end_a_slow_snapshot_of_the_present_file),
         CASE(a_series_of_snapshots_grows_the_store_only_halfway),
         CASE(without_a_quota_the_disk_bounds_the_growth),
         CASE(at_the_quota_a_snapshot_lasts_until_the_store_changes),

@@ -1,14 +1,30 @@
 """A member that catches up by entries keeps a quota that the others have kept."""
+import contextlib
 import itertools
 import os
+import socket
+from collections.abc import Callable, Iterator
 
-from cluster import Cluster, upstream
+from bad_disk import fault, with_shim
+from cluster import Cluster, ClusterMember, upstream
+from h2 import ask
 from harness import expect, until
 from kit import KIB, MIB, SIZE
-from raw import Raw, op_put
+from raw import Raw, message, op_put
 
 VALUE_BYTES, PUTS_PER_TXN = 4 * KIB, 16
 CYCLES_MISSED = 2
+COMMITTED = "etcd_server_proposals_committed_total"
+REVISION = "etcd_debugging_mvcc_current_revision"
+
+
+def write(raw: Raw, keys: Iterator[int], size: float) -> int:
+    """Puts values of that size in total, and returns the last revision."""
+    for _ in range(int(size) // (VALUE_BYTES * PUTS_PER_TXN)):
+        done = raw.txn(success=[op_put(f"k{next(keys)}", os.urandom(VALUE_BYTES))
+                                for _ in range(PUTS_PER_TXN)])
+        expect(done.status, (0, ""))
+    return done.header[3]
 
 
 def a_returning_member_raises_no_alarm(folder, quota, mixed=False):
@@ -22,21 +38,14 @@ def a_returning_member_raises_no_alarm(folder, quota, mixed=False):
     cluster.start().make_leader(leader)
     keys = itertools.cycle(range(quota * 4 // 10 // VALUE_BYTES))
     with Raw(leader.endpoint) as raw:
-        def write(share):
-            for _ in range(int(quota * share) // (VALUE_BYTES * PUTS_PER_TXN)):
-                done = raw.txn(success=[op_put(f"k{next(keys)}", os.urandom(VALUE_BYTES))
-                                        for _ in range(PUTS_PER_TXN)])
-                expect(done.status, (0, ""))
-            return done.header[3]
-
-        revision = write(0.65)
+        revision = write(raw, keys, quota * 0.65)
         away.insist("get", "k0", "--keys-only")
         away.stop()
         for _ in range(CYCLES_MISSED):
             expect(raw.compact(revision, True).status, (0, ""))
-            revision = write(0.25)
+            revision = write(raw, keys, quota * 0.25)
     away.start()
-    until(lambda: away.metric("etcd_debugging_mvcc_current_revision") == revision, "it catches up")
+    until(lambda: away.metric(REVISION) == revision, "it catches up")
     expect(away.insist("alarm", "list"), "")
     away.stop()
     percent = 100 * away.start().metric(SIZE) / quota
@@ -45,6 +54,56 @@ def a_returning_member_raises_no_alarm(folder, quota, mixed=False):
     expect(percent < 100, True)
     expect("receiving database snapshot" in away.log(), False)
     cluster.expect_equal_hashes()
+
+
+@contextlib.contextmanager
+def a_defragmentation(member: ClusterMember) -> Iterator[None]:
+    with fault("hung-copy", member), ask(member, "Maintenance/Defragment", b""):
+        until(lambda: os.path.exists(f"{member.data}/member/snap/db.tmp.defrag"), "a copy")
+        yield
+
+
+@contextlib.contextmanager
+def an_unread_range(member: ClusterMember) -> Iterator[None]:
+    with ask(member, "KV/Range", message((1, "k"), (2, "l"))) as link:
+        until(lambda: len(link.recv(MIB, socket.MSG_PEEK)) > 16 * KIB, "a part of the response")
+        yield
+
+
+@contextlib.contextmanager
+def a_backup(member: ClusterMember) -> Iterator[None]:
+    with ask(member, "Maintenance/Snapshot", b""):
+        until(lambda: "sending database snapshot" in member.log(), "a snapshot")
+        yield
+
+
+def a_busy_member_raises_no_alarm(
+        folder: str, work: Callable[[ClusterMember], contextlib.AbstractContextManager]) -> None:
+    """It misses more than a quota of history, and its `work` outlasts an election timeout."""
+    quota = 16 * MIB
+    cluster = Cluster(folder, f"--quota-backend-bytes={quota}", "--unsafe-no-fsync",
+                      "--auto-defrag=false", proxied=True)
+    away, leader = with_shim(cluster[0]), cluster[1]
+    cluster.start().make_leader(leader)
+    keys = itertools.cycle(range(quota * 4 // 10 // VALUE_BYTES))
+    with Raw(leader.endpoint) as raw:
+        revision = write(raw, keys, quota * 0.6)
+        away.insist("get", "k0", "--keys-only")
+        with work(away):
+            cluster.isolate(away)
+            for _ in range(6):
+                expect(raw.compact(revision, True).status, (0, ""))
+                revision = write(raw, keys, quota * 0.2)
+            cluster.heal()
+            until(lambda: away.metric(COMMITTED) >= leader.metric(COMMITTED), "it has the entries")
+            away.await_ticks(15)
+        until(lambda: away.metric(REVISION) == revision, "it catches up")
+        write(raw, keys, quota * 0.01)
+    expect(away.insist("alarm", "list"), "")
+    percent = 100 * away.metric(SIZE) / quota
+    print(f"# its file has {percent:.0f} % of the quota")
+    expect((percent < 100, "receiving database snapshot" in away.log()), (True, False))
+    cluster.kill()
 
 
 def a_member_that_keeps_up_does_not_wait(folder: str) -> None:
@@ -67,5 +126,8 @@ def register(tap):
              a_member_that_keeps_up_does_not_wait)
     name = "returning: a member raises no alarm"
     tap.case(f"{name} at 16 MiB", a_returning_member_raises_no_alarm, 16 * MIB)
+    for work in (a_backup, a_defragmentation, an_unread_range):
+        tap.long_case(f"{name} during {work.__name__.replace('_', ' ')}",
+                      a_busy_member_raises_no_alarm, work)
     tap.long_case(f"{name} at 256 MiB", a_returning_member_raises_no_alarm, 256 * MIB)
     tap.long_case(f"{name} among upstream", a_returning_member_raises_no_alarm, 32 * MIB, True)
