@@ -137,21 +137,27 @@ static const char *objection(const struct watcher *w)
     return NULL;
 }
 
+/* Go's client would resume a stream that has only failed, and so miss the new history's events. */
+static void end_abandoned(struct watcher *w, struct bytes checked)
+{
+    const int64_t revision = proxy__revision(checked);
+    proxy__watcher_compacted(w, revision > 0 ? revision : 1);
+}
+
 static void on_revision(void *arg, const struct outcome *o)
 {
     struct watcher *w = arg;
     if (o->code != GRPC_OK) {
         proxy__watcher_break(w); /* a watch outlasts the loss of a quorum */
     } else if (proxy__revision(o->response) < w->reached) {
-        proxy__stream_fail(w->stream, bytes_str("grpc-proxy: the cluster's revision went back, as "
-                                                "after a restore; read the keys and watch again"));
+        end_abandoned(w, o->response);
     } else {
         proxy__watcher_place(w);
     }
 }
 
 /* A member that is behind the watcher either lags or was restored. Only in the second case is a
- * linearizable read behind too. The client must then reconnect, as it would without a proxy. */
+ * linearizable read behind too. */
 static void check_revision(struct watcher *w)
 {
     static const struct forward_events EVENTS = {.end = on_revision};
@@ -162,13 +168,13 @@ static void check_revision(struct watcher *w)
         proxy__watcher_break(w);
 }
 
-/* Notes the lineage in the response to a check, and returns whether the stream has seen another. */
-static bool changes_lineage(struct stream *s, struct bytes checked)
+/* Notes the lineage in the response to a check, and returns whether the watcher has seen another. */
+static bool changes_lineage(struct watcher *w, struct bytes checked)
 {
-    const int64_t before = s->lineage;
+    const int64_t before = w->lineage;
     const int64_t now = proxy__number(checked, PB_TXN_LINEAGE);
-    if (now != 0) s->lineage = s->hub->lineage = now;
-    return before != 0 && before != s->lineage;
+    if (now != 0) w->lineage = w->stream->hub->lineage = now;
+    return before != 0 && before != w->lineage;
 }
 
 static void on_probed(void *arg, const struct outcome *o)
@@ -186,9 +192,8 @@ static void on_probed(void *arg, const struct outcome *o)
     w->election_ns = 0;
     s->header = proxy__header_parse(o->response);
     const char *reason = w == s->creating ? objection(w) : NULL;
-    if (changes_lineage(s, o->response)) {
-        proxy__stream_fail(s, bytes_str("grpc-proxy: the cluster has another lineage, as after a "
-                                        "restore; read the keys and watch again"));
+    if (changes_lineage(w, o->response)) {
+        end_abandoned(w, o->response);
     } else if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
     } else if (proxy__group_sort(w, o->response) < 0) {

@@ -156,8 +156,7 @@ static size_t batches_for_response(struct batch *const *batches, size_t count)
 static bool may_have_missed_restore(const struct watcher *w)
 {
     const struct feed *live = w->group->live;
-    const struct stream *s = w->stream;
-    return live == NULL || live->next <= w->reached || s->lineage != s->hub->lineage;
+    return live == NULL || live->next <= w->reached || w->lineage != w->stream->hub->lineage;
 }
 
 void proxy__watcher_serve(struct watcher *w)

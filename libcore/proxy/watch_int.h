@@ -65,7 +65,6 @@ struct stream {
     int64_t next_id;
     uint64_t progress_serial;
     struct header header; /* the latest from the cluster */
-    int64_t lineage;      /* likewise; 0: none */
 };
 
 struct watcher {
@@ -80,6 +79,7 @@ struct watcher {
     int64_t id;
     int64_t next;    /* all events before this revision are sent or unwanted */
     int64_t reached; /* the cluster has had this revision, whereas `next` may be in the future */
+    int64_t lineage; /* the last that its checks have reported; 0: none */
     uint64_t election_ns; /* for proxy__awaits_election() */
     bool from_now;
     bool progress;

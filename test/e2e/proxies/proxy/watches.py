@@ -5,7 +5,7 @@ import random
 import h2
 from cluster import Cluster, upstream
 from harness import Member, expect, expect_in, until
-from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Ended, Proxy, Watch,
+from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Watch,
                      await_lineage, client, metric, paused, revision, rolled_back, setup, three,
                      watches_at)
 from raw import message, op_put
@@ -120,29 +120,28 @@ def watchers_resume_when_the_member_restarts(folder):
     until(lambda: watches_at(m) == 1, "one watch at the cluster")
 
 
-def a_restore_ends_the_streams_that_were_ahead_of_it(folder):
+def a_restore_cancels_the_watches_that_were_ahead_of_it(folder):
     m, proxy, direct, _ = setup(folder)
     with rolled_back(m, proxy):
         busy = Watch(proxy).create("k")
         direct.put("k", "lost")
         expect(busy.values(1), ["lost"])
         quiet = Watch(proxy).create("quiet")
-    expect([busy.end()[0], quiet.end()[0]], [14, 14])
+    expect([(r.canceled, r.compacted) for r in (busy.next(), quiet.next())], [(True, 1)] * 2)
 
 
-def a_restore_ends_the_streams_that_it_has_passed(folder):
+def a_restore_cancels_the_watches_that_it_has_passed(folder):
     m, proxy, direct, _ = setup(folder)
     await_lineage(m)
     with rolled_back(m, proxy, puts=2):
         watch = Watch(proxy).create("k")
         direct.put("k", "lost")
         expect(watch.values(1), ["lost"])
-    code, text = watch.end()
-    expect(code, 14)
-    expect_in("another lineage", text)
+    ended = watch.next()
+    expect((ended.canceled, ended.compacted), (True, 3))
 
 
-def a_restore_ends_the_streams_that_were_not_read(folder):
+def a_restore_cancels_the_watches_that_were_not_read(folder):
     m, proxy, _, _ = setup(folder)
     with rolled_back(m, proxy):
         for i in range(30):
@@ -150,10 +149,10 @@ def a_restore_ends_the_streams_that_were_not_read(folder):
         unread = [Watch(proxy).create("k", start=2, end=f"l{i}") for i in range(16)]
         until(lambda: watches_at(m) <= 16 + 8, "watchers without a watch at the cluster")
     for watch in unread:
-        try:
-            raise AssertionError(f"more events than writes: {len(watch.values(31))}")
-        except Ended as ended:
-            expect(ended.args[0], 14)
+        response = watch.next()
+        while response.events:
+            response = watch.next()
+        expect((response.canceled, response.compacted), (True, 1))
 
 
 def a_watcher_of_a_future_revision_survives_a_restart(folder):
@@ -404,8 +403,8 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          watchers_that_cannot_resume_are_canceled, a_slow_watcher_loses_nothing,
          many_watchers_on_one_stream_get_every_event, a_malformed_request_ends_only_its_stream,
          clients_that_do_not_read_keep_no_other_out,
-         a_restore_ends_the_streams_that_were_ahead_of_it,
-         a_restore_ends_the_streams_that_it_has_passed,
+         a_restore_cancels_the_watches_that_were_ahead_of_it,
+         a_restore_cancels_the_watches_that_it_has_passed,
          a_watcher_of_a_future_revision_survives_a_restart,
          a_watcher_of_an_abandoned_history_is_canceled,
          a_quiet_watcher_that_falls_behind_needs_no_older_revision]
@@ -414,6 +413,6 @@ LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_lea
         an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches,
         progress_that_overtakes_events_loses_none,
         a_member_that_lags_is_not_taken_for_a_restored_one,
-        a_restore_ends_the_streams_that_were_not_read]
-NEED_OUR_MEMBERS = [a_restore_ends_the_streams_that_it_has_passed,  # upstream's have no lineage
+        a_restore_cancels_the_watches_that_were_not_read]
+NEED_OUR_MEMBERS = [a_restore_cancels_the_watches_that_it_has_passed,  # upstream's have no lineage
                     a_watcher_of_an_abandoned_history_is_canceled]

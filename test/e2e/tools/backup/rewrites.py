@@ -261,9 +261,10 @@ BEHIND, PASSED = "before the old revision", "past the old revision"
 
 # A member sees only a start revision, which a watch of its own history could have too.
 # doc/reference/known-problems.md has these cells.
-MISSES = {(way, watcher, time) for watcher in (GoClient, GoClientOfTheProxy, ApiServer)
-          for way, time in ((a_restore_on_each_machine, PASSED), (directories_copied_back, BEHIND),
-                            (directories_copied_back, PASSED))}
+MISSES = {(directories_copied_back, GoClientOfTheProxy, PASSED),
+          *((way, watcher, time) for watcher in (GoClient, ApiServer)
+            for way, time in ((a_restore_on_each_machine, PASSED), (directories_copied_back, BEHIND),
+                              (directories_copied_back, PASSED)))}
 SHORT = {(an_undone_restore, Watch, BEHIND)}
 
 
