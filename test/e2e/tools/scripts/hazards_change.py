@@ -48,7 +48,8 @@ def no_hazard(folder, column):
 def dry_run(folder, column):
     """For the commands with that flag."""
     done = ends_at(STORED, Job(folder, column, WANTED, STORED), "--dry-run")
-    listed = {"import": "d/added\nd/changed\nd/same\n", "del": "d/extra\n"}
+    listed = {"import": "d/added\nd/changed\nd/same\n", "del": "d/extra\n",
+              "files": "- extra\n+ added\n! changed\n"}
     expect(done.stdout, listed.get(column, "+ d/added\n! d/changed\n- d/extra\n"))
     expect(list(Path(folder).glob("checkpoint*")), [])
     return done
