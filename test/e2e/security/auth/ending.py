@@ -91,10 +91,11 @@ def a_lagging_member_refuses_an_old_root(folder, jwt):
 
 
 @corrects("A delayed request with root's old token")
-def a_delayed_request_ends_with_its_password(folder: str, committed: bool) -> None:
+def a_delayed_request_ends_with_its_password(folder: str, committed: bool,
+                                             programs: list | None = None) -> None:
     """The old token's entry reaches the leader after the change, which may not be `committed`."""
-    with with_follower(folder) as (cluster, api, follower), Patient(follower) as patient, \
-            Api(follower) as thief, ThreadPoolExecutor() as pool:
+    with with_follower(folder, programs=programs) as (cluster, api, follower), \
+            Patient(follower) as patient, Api(follower) as thief, ThreadPoolExecutor() as pool:
         leader = cluster[0]
         appends = [] if committed else [(leader, member) for member in cluster.others(leader)]
 
@@ -119,9 +120,13 @@ def a_delayed_request_ends_with_its_password(folder: str, committed: bool) -> No
         change.result()
         status = theft.result().status
         judge(status == OK, False, "the old token's request")
-        expect(status, BAD_TOKEN)
+        expect(status, NO_USER if programs else BAD_TOKEN)
         expect(api.auth("RoleGet", (1, "stolen" + PADDING), token=api.login("root", "U*U")).text,
                "etcdserver: role name not found")
+
+
+def a_delayed_request_of_upstreams_follower_ends(folder: str) -> None:
+    a_delayed_request_ends_with_its_password(folder, True, [None, upstream(), None])
 
 
 def a_renewal_needs_the_keys_that_the_leader_knows(folder: str) -> None:
@@ -245,6 +250,8 @@ def register(tap):
         register_case("ending: a delayed request ends with a password whose change is "
                       f"{'committed' if committed else 'in flight'}",
                       a_delayed_request_ends_with_its_password, committed)
+    tap.long_case("ending: a delayed request of upstream's follower ends",
+                  a_delayed_request_of_upstreams_follower_ends)
     tap.case("ending: a waiting grant outlasts an election", a_waiting_grant_outlasts_an_election)
     for jwt, kind in ((False, "simple tokens"), (True, "JWTs")):
         (tap.long_case if jwt else tap.case)(

@@ -15,9 +15,9 @@ from replicated import UNAVAILABLE, Patient
 PADDING = " " * 8000  # makes an entry too large for stall_large_packets()
 
 
-def calm_cluster(folder, *flags):
+def calm_cluster(folder, *flags, **options):
     """Returns a cluster that its first member leads, and whose followers seek no election."""
-    cluster = Cluster(folder, CHEAP, *flags, env={"ETCD_IO_THREADS": "1"}, proxied=True)
+    cluster = Cluster(folder, CHEAP, *flags, env={"ETCD_IO_THREADS": "1"}, proxied=True, **options)
     leader, *followers = cluster.members
     for member in followers:
         member.flags += ("--election-timeout=40000",)
@@ -26,9 +26,9 @@ def calm_cluster(folder, *flags):
 
 
 @contextlib.contextmanager
-def with_follower(folder, *flags):
+def with_follower(folder, *flags, **options):
     """Gives the cluster, root's Api at its leader, and a follower that seeks no election."""
-    cluster = calm_cluster(folder, *flags)
+    cluster = calm_cluster(folder, *flags, **options)
     with Api(cluster[0]) as api:
         yield cluster, api.enable(), cluster[1]
 

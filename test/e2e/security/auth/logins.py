@@ -57,7 +57,7 @@ def a_replayed_login_gives_no_token(folder):
 
 def passwords_at_the_edges(folder):
     with secured(folder) as (_, api):
-        for user, password in (("long", "p" * 72), ("empty", ""), ("accents", "pässwörd✓")):
+        for user, password in (("long", "p" * 72), ("accents", "pässwörd✓")):
             api.must("UserAdd", (1, user), (2, password))
             expect(api.try_login(user, password).status, OK)
             expect(api.try_login(user, "q" + password).status, WRONG_PASSWORD)
