@@ -234,7 +234,7 @@ static int recount(const struct node_raft *n, const struct node__waiting *w)
 
 /* Two changes that are safe one by one can together cost the quorum, and only the leader sees both.
  * Drops those that fail the count; a forwarded one then times out. Returns true if one must wait
- * instead, because its proposer may have applied more than this leader, such as a member's start. */
+ * instead, because its proposer may have applied more than this leader, such as a start. */
 static bool refuse_unsafe_changes(struct node_raft *n, const struct raft_status *st)
 {
     size_t kept = n->waiting_at.head;

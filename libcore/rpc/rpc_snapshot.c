@@ -1,7 +1,7 @@
 /* Maintenance.Snapshot: the store as a bbolt file, as a stream, with its SHA-256 at the end.
  *
- * While the cluster is known to have a leader, a linearizable read comes first, so that the file has
- * every acknowledged write. Without one, a recovery needs the member's copy as it is.
+ * While the cluster is known to have a leader, a linearizable read comes first, so that the file
+ * has every acknowledged write. Without one, a recovery needs the member's copy as it is.
  *
  * What was applied is committed first; then one read transaction is the state that is sent, however long that takes. The
  * file is planned and made piece by piece on a worker (bbolt/bbolt_write.h), each piece a job of its own, so that other jobs
