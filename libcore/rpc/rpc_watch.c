@@ -188,8 +188,9 @@ static int refuse(struct watch_call *s, const Etcdserverpb__WatchCreateRequest *
                                                  .reason = reason});
     if (!grpc_awaits_creation(s->c->failover.library, q->start_revision, q->progress_notify))
         return 0;
-    return rpc__watch_say(s, &(struct watch_head){
-                                 .revision = q->start_revision - 1, .id = INVALID_ID, .created = true});
+    const struct watch_head creation = {
+        .revision = q->start_revision - 1, .id = INVALID_ID, .created = true};
+    return rpc__watch_say(s, &creation);
 }
 
 static bool range_is_empty(const struct rpc_watcher *w)

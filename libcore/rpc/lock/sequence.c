@@ -217,7 +217,7 @@ static void send_away(struct rpc_sequence *seq)
     sequence_free(seq);
 }
 
-/* A step that a change of users has overtaken has had no effect, and its caller may be unaffected. */
+/* A step that a change of users has overtaken has had no effect, and may still be permitted. */
 static bool is_outdated(const struct rpc_sequence *seq, struct bytes text)
 {
     if (!seq->login.admitted || !bytes_eq(text, bytes_str(err_text(E_AUTH_OLD_REVISION))))

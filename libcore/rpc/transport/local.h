@@ -24,8 +24,8 @@ struct rpc_origin {
 };
 
 /* Lets a client's later calls outlast its token, as a watch does. A call notes here for whom its
- * token was valid. Once the owner has set `admitted`, calls count as that user's, with the rights of
- * the moment, until the user is deleted or gets another password. */
+ * token was valid. Once the owner has set `admitted`, calls count as that user's, with the rights
+ * of the moment, until the user is deleted or gets another password. */
 struct rpc_login {
     struct buf user;
     uint64_t revision; /* of the auth state, at which the token was valid */

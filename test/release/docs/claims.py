@@ -18,7 +18,6 @@ OTHERS_FLAGS = {"--force-confold", "--no-block", "--etcd-servers-overrides", "--
                 "--skip-tests", "--reset-then-reuse-values"}
 OTHERS_TEXTS = {"Bearer, TOKEN", "privateKey.rotationPolicy: Never",
                 "address already in use",  # from strerror()
-                "Watcher canceled",  # of Node's etcd3
                 "parent must have at least 2 children"}  # a panic of upstream's
 DELETES = re.compile(r"\b(rm|mv|del|compaction|member remove|FORCE_NEW_CLUSTER)\b")
 

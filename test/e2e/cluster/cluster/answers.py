@@ -252,7 +252,7 @@ def a_malformed_comparison_is_refused(folder):
         for key, target in (("by version", ()), ("by revision", (TARGET_MOD,))):
             absent = message((KEY, key), *target, (VALUE, "0"))
             answers = [raw.txn([absent], [op_put(key)]) for _ in range(2)]
-            expect([(a.code, bool(one(a.body, 2))) for a in answers], [(OK, True), (OK, False)], key)
+            expect([(a.code, bool(one(a.body, 2))) for a in answers], [(OK, True), (OK, False)])
 
 
 @corrects("A range at a negative revision")

@@ -101,7 +101,8 @@ def a_delayed_request_ends_with_its_password(folder: str, committed: bool,
 
         def proposed(member, *call, **metadata):
             answer = pool.submit(*call, **metadata)
-            until(lambda: answer.done() or member.metric("etcd_server_proposals_pending"), "an entry")
+            until(lambda: answer.done() or member.metric("etcd_server_proposals_pending"),
+                  "an entry")
             return answer
 
         expect(patient.range("k", token=api.token).status, OK)

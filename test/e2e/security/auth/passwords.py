@@ -128,4 +128,5 @@ def register(tap):
                  a_longer_password_is_wrong_unless_it_may_have_been_stored,
                  the_tool_stores_a_whole_line_or_nothing, an_empty_password_does_not_log_in):
         tap.case("passwords: " + case.__name__.replace("_", " "), case)
-    tap.long_case("passwords: root can replace an empty password", root_can_replace_an_empty_password)
+    tap.long_case("passwords: root can replace an empty password",
+                  root_can_replace_an_empty_password)

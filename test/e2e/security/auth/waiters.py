@@ -49,7 +49,8 @@ def its_key_is_withdrawn(folder, path, loss, jwt=None):
 @corrects("A waiting Lock or Campaign fails at its turn")
 def it_outlasts_its_token(folder: str, path: str, jwt: bool) -> None:
     flag = key_flag(folder, "HS256") if jwt else "--auth-token-ttl=2"
-    with secured(folder, flag) as (member, root), Api(member) as alice, ThreadPoolExecutor() as pool:
+    with secured(folder, flag) as (member, root), Api(member) as alice, \
+            ThreadPoolExecutor() as pool:
         def as_root(method: str, *fields: tuple) -> bytes:
             def attempt() -> list[bytes]:
                 return root.call(method, message(*fields), token=root.login("root")).messages
