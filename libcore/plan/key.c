@@ -71,7 +71,8 @@ enum plan_admission plan_admit(struct plan *p, const struct pb_kv *kv, struct by
     }
     if (kv->mod_revision > p->source_revision) p->source_revision = kv->mod_revision;
     p->has_sibling |= is_sibling(r->prefix, kv->key);
-    if (is_filtered(r, kv->key) || is_of_own_lock(p, kv)) return PLAN_LEFT_OUT;
+    /* These must not count against an empty source. Otherwise plan_decide() is early enough. */
+    if (r->compares && (is_filtered(r, kv->key) || is_of_own_lock(p, kv))) return PLAN_LEFT_OUT;
     if (kv->lease == 0 || old_key.len == 0 || !copies_leases(r) ||
         !plan__guards(p, PLAN_GUARD_RENAMED_LEASE))
         return PLAN_ADMITTED;

@@ -27,7 +27,6 @@ static int add_to_txn(struct plan *p, const struct plan_op *op, bool only_guard)
 
 static int weigh_alone(struct plan *p, const struct plan_op *op)
 {
-    if (plan_op_size_max(op) <= REQUEST_BYTES_MAX) return 0;
     buf_reset(&p->weighed);
     const int rc = plan_op_put(op, false, &p->weighed);
     if (rc == 0 && plan_op_request(buf_bytes(&p->weighed)).body.len > REQUEST_BYTES_MAX)
@@ -44,9 +43,10 @@ static struct bytes clipped(struct bytes s)
 
 int plan_weigh(struct plan *p, const struct plan_op *op)
 {
+    if (!p->rules.atomic && plan_op_size_max(op) <= REQUEST_BYTES_MAX) return 0;
+    if (!plan__guards(p, PLAN_GUARD_SERVER_LIMITS)) return 0;
     struct plan_op short_op = *op;
     int rc = 0;
-    if (!plan__guards(p, PLAN_GUARD_SERVER_LIMITS)) return 0;
     short_op.key = clipped(op->key);
     short_op.value = clipped(op->value);
     if (!p->rules.atomic) return weigh_alone(p, &short_op);
