@@ -1,14 +1,15 @@
 /* export --env: variables for a command, or in a file that a shell, systemd or Docker reads. */
 #include <errno.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "../child.h"
 #include "../keys/call.h"
 #include "../settings/context.h"
+#include "base/map.h"
 #include "export.h"
 #include "keytext/env_write.h"
 #include "os/heap.h"
+#include "os/seed.h"
 
 enum {
     SETTINGS_BYTES_MAX = 8 * 1024 * 1024, /* of all variables of a command; Linux takes less */
@@ -59,13 +60,41 @@ static int print_variables(struct variables *v, int status, struct errmsg *em)
 
 /* --- the command ------------------------------------------------------------------------------ */
 
+static struct bytes name_of(const char *variable)
+{
+    return bytes_of(variable, strcspn(variable, "="));
+}
+
+/* Adds the variables to our own environment. putenv() would search all of that for each one. */
+static int set_environment(const struct variables *v)
+{
+    struct map_bytes names;
+    size_t count = 0;
+    while (environ[count] != NULL)
+        count++;
+    char **all = arena_new(&v->job->ctl->arena, (count + v->count + 1) * sizeof *all);
+    char *next = (char *)v->text.data;
+    map_bytes_init(&names, &os_heap, os_seed());
+    int rc = all == NULL ? E_NOMEM : map_bytes_reserve(&names, v->count);
+    for (count = 0; rc == 0 && count < v->count; next += strlen(next) + 1) {
+        all[count++] = next;
+        rc = map_bytes_put(&names, name_of(next), next);
+    }
+    for (char **old = environ; rc == 0 && *old != NULL; old++) {
+        if (map_bytes_get(&names, name_of(*old)) == NULL) all[count++] = *old;
+    }
+    map_bytes_deinit(&names);
+    if (rc < 0) return rc;
+    all[count] = NULL;
+    environ = all;
+    return 0;
+}
+
 /* Returns only after a failure. As with env(1), an allowed PATH is used to find the command. */
 static int run_command(struct variables *v, struct errmsg *em)
 {
     struct ctl *ctl = v->job->ctl;
-    const struct buf *settings = &v->text;
     char **argv = child_argv(&ctl->arena, &v->job->command);
-    int rc = argv == NULL ? -1 : 0;
     if (v->count == 0)
         cli_warn(&ctl->err, "the prefix has no keys; --strict-exit makes that an error");
     (void)cli_out_flush(&ctl->err);
@@ -74,10 +103,7 @@ static int run_command(struct variables *v, struct errmsg *em)
     ctl->client = NULL;
     context_unset_credentials();
     if (ctl->password_fd > STDERR_FILENO) (void)close(ctl->password_fd);
-    for (size_t at = 0; rc == 0 && at < settings->len;
-         at += strlen((char *)settings->data + at) + 1)
-        rc = putenv((char *)settings->data + at);
-    if (rc != 0) return cli_fail_rc(em, E_NOMEM);
+    if (argv == NULL || set_environment(v) < 0) return cli_fail_rc(em, E_NOMEM);
     (void)execvp(argv[0], argv);
     const int error = errno;
     errmsg_set(em, "cannot run %s: %s", argv[0], strerror(error));
