@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "diagnosis/diagnosis_int.h"
+#include "health/verdict.h"
 
 #define WITHOUT_QUORUM                                                                             \
     "start or reconnect members until a quorum (a majority of the voters) is back; if they are "   \
@@ -40,11 +41,31 @@ static bool is_founder(const struct diagnosis *d, const struct diagnosis_member 
     return m != NULL && m->name[0] != '\0';
 }
 
+/* Returns the initial members for which a silent member waits, or "". */
+static struct errmsg awaited_by(const struct diagnosis_member *p)
+{
+    static const char LABEL[] = "member=\"";
+    const size_t skipped = strlen(LABEL);
+    struct errmsg names = {""};
+    struct prom_sample s;
+    for (size_t at = 0; prom_next(p->metrics, "etcd_server_awaited_initial_member", &at, &s);) {
+        if (s.labels.len <= skipped) continue;
+        errmsg_set(&names, "%s%s%.*s", names.text, names.text[0] != '\0' ? ", " : "",
+                   (int)(s.labels.len - skipped - 1), (const char *)s.labels.data + skipped);
+    }
+    return names;
+}
+
 static void report_down(struct diagnosis *d, const struct diagnosis_member *p)
 {
     enum diagnosis_severity severity =
         diagnosis_newest(d->cluster, false) == NULL ? DIAGNOSIS_BROKEN : DIAGNOSIS_WARNING;
-    if (p->foreign) {
+    const struct errmsg awaited = awaited_by(p);
+    if (awaited.text[0] != '\0') {
+        diagnosis__find(d, severity, p, health_cause_text(HEALTH_INCOMPLETE)->advice,
+                        "is running, but is empty and waits for the initial members %s",
+                        awaited.text);
+    } else if (p->foreign) {
         diagnosis__find(d, DIAGNOSIS_BROKEN, p,
                         "correct --endpoints; if they are correct, " TWO_CLUSTERS, "%s",
                         p->why.text);

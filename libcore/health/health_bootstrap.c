@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "base/arena.h"
+#include "health/bootstrap.h"
 #include "health/health_int.h"
 #include "pb/raftpb.h"
 
@@ -28,13 +29,15 @@ static void add_founder(struct health *h, const struct member *m)
     struct health__bootstrap *b = &h->lineage.blank.bootstrap;
     if (m->id == h->opts.id || place_of(b, m->id) < b->count || b->count == RAFT_MEMBERS_MAX)
         return;
-    struct health__awaited *f = &b->founders[b->count++];
-    *f = (struct health__awaited){.id = m->id, .due = true};
+    struct health_bootstrap_status *status = &h->opts.status->bootstrap;
+    char *label = status->labels[b->count];
+    b->founders[b->count++] = (struct health__awaited){.id = m->id, .due = true};
+    status->count = b->count;
     if (m->name.len > 0 && m->peer_url_count > 0) {
-        (void)snprintf(f->label, sizeof f->label, "%.*s=%.*s", (int)m->name.len, m->name.data,
+        (void)snprintf(label, sizeof *status->labels, "%.*s=%.*s", (int)m->name.len, m->name.data,
                        (int)m->peer_urls[0].len, m->peer_urls[0].data);
     } else {
-        (void)snprintf(f->label, sizeof f->label, "%" PRIx64, m->id);
+        (void)snprintf(label, sizeof *status->labels, "%" PRIx64, m->id);
     }
 }
 
@@ -124,7 +127,29 @@ struct errmsg health__bootstrap_awaited(const struct health *h)
     for (size_t i = 0; i < b->count; i++) {
         if (b->founders[i].empty) continue;
         errmsg_set(&text, "%s%s%s", text.text, text.text[0] != '\0' ? "," : "",
-                   b->founders[i].label);
+                   h->opts.status->bootstrap.labels[i]);
     }
     return text;
+}
+
+void health__bootstrap_publish(struct health *h)
+{
+    _Static_assert(RAFT_MEMBERS_MAX <= 64, "each has a bit");
+    const struct health__bootstrap *b = &h->lineage.blank.bootstrap;
+    uint64_t missing = 0;
+    for (size_t i = 0; i < b->count && h->lineage.verdict.cause == HEALTH_INCOMPLETE; i++)
+        missing |= (uint64_t)!b->founders[i].empty << i;
+    atomic_store(&h->opts.status->bootstrap.missing, missing);
+}
+
+struct health_wait health_wait(const struct health_status *status)
+{
+    const struct health_bootstrap_status *b = &status->bootstrap;
+    const uint64_t missing = atomic_load(&b->missing);
+    struct health_wait wait = {.count = 0};
+    for (size_t i = 0; missing != 0 && i < b->count; i++) {
+        if ((missing >> i & 1) != 0) wait.labels[wait.count++] = b->labels[i];
+    }
+    wait.has_majority = wait.count > 0 && 2 * wait.count < b->count + 1;
+    return wait;
 }

@@ -46,7 +46,6 @@ struct health__awaited {
     raft_id id;
     bool due, polled; /* a poll is to be sent; one is in flight */
     bool empty;       /* it has shown that */
-    char label[160];  /* for the log: NAME=URL as far as it fits, or else the ID */
 };
 
 struct health__bootstrap {
@@ -187,6 +186,8 @@ void health__bootstrap_end_poll(struct health *h, raft_id id);
 /* Notes that member `id` knows of no run of the cluster. The next verdict takes that in. */
 void health__bootstrap_is_empty(struct health *h, raft_id id);
 void health__bootstrap_facts(const struct health *h, struct health_facts *f);
+/* Publishes the founders for which the member waits, if the verdict names that wait. */
+void health__bootstrap_publish(struct health *h);
 /* Returns the founders for which the member waits, for the log. */
 struct errmsg health__bootstrap_awaited(const struct health *h);
 

@@ -87,6 +87,7 @@ void health__judge(struct health *h, enum health_divergence mark)
     l->wanted.divergence = mark == HEALTH_DIVERGED_EMPTY ? HEALTH_NOT_DIVERGED : mark;
     atomic_store(&status->divergence, (int)mark);
     atomic_store(&status->cause, (int)l->verdict.cause);
+    health__bootstrap_publish(h);
     report(h, before);
     const bool votes = health_may(h, HEALTH_MAY_VOTE);
     ASSERT(votes == health_may(h, HEALTH_MAY_SERVE));

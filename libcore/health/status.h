@@ -31,6 +31,13 @@ struct health_lineage_status {
     _Atomic bool differs;           /* this member's data is known to differ from another's */
 };
 
+/* The other initial members; read it with health_wait(). Only `missing` changes after the start. */
+struct health_bootstrap_status {
+    _Atomic uint64_t missing; /* a set of 1 << the index of a label */
+    size_t count;
+    char labels[RAFT_MEMBERS_MAX][160]; /* NAME=URL as far as it fits, or else the ID */
+};
+
 /* The digest of the keys at an applied index; see health_sample_put(). */
 struct health_sample {
     _Atomic uint64_t index;
@@ -62,6 +69,7 @@ struct health_status {
     _Atomic bool disk_alarm;
     struct health_peer_status peers[2 * RAFT_MEMBERS_MAX];
     struct health_lineage_status lineage;
+    struct health_bootstrap_status bootstrap;
     struct health_sample samples[HEALTH_SAMPLE_LEVELS * HEALTH_SAMPLES_PER_LEVEL];
 };
 

@@ -4,8 +4,6 @@
  * (sniffing, keepalive, lingering) are in one heap with one timer. */
 #include "server/conn.h"
 
-#include <stdatomic.h>
-
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/map.h"
@@ -28,6 +26,7 @@ enum {
         32,            /* at most; bounds how long a request waits for the others of its round */
     STALLED_MS = 2000, /* that an answer may lie unread while memory is at its limit */
     UNFINISHED_BYTES_MAX = 64 * 1024, /* of a request while memory is at its limit */
+    HELD_BYTES = 16 * 1024,           /* beyond which a held connection is not read */
     SNIFF_TIMEOUT_MS = 10 * 1000,     /* for the bytes that tell the protocol */
     LINGER_MS = 10 * 1000 /* for a client to take the last bytes of a connection that is over */
 };
@@ -53,6 +52,7 @@ struct conn {
     bool discards; /* all is sent; input is dropped until its end or linger_ns */
     uint8_t first[SNIFF_BYTES_MAX];
     size_t first_len;
+    struct buf held; /* all input so far, while the connection waits for conn_set_release() */
     size_t unfinished_bytes; /* as node_admit_unfinished() has counted them */
     size_t http_queued;      /* of `http`, waiting in `net`; reported as sent once it has left */
     char remote[SOCK_TEXT_BYTES_MAX]; /* of the client; empty until a log line asks for it */
@@ -164,6 +164,7 @@ static void conn_close(struct conn *c)
         (void)node_admit_unfinished(s->member->admit, &c->unfinished_bytes, 0);
     grpc_conn_free(c->grpc);
     bridge_free(c->bridge);
+    buf_deinit(&c->held);
     if (c->http != NULL) {
         (void)map_u64_remove(&s->by_http, (uint64_t)(uintptr_t)c->http);
         http1_conn_free(c->http);
@@ -255,7 +256,7 @@ static bool lingers(const struct conn *c)
 
 static bool may_read(const struct conn *c)
 {
-    if (c->eof || c->closing) return false;
+    if (c->eof || c->closing || c->held.len > HELD_BYTES) return false;
     if (c->grpc != NULL) return grpc_conn_want_read(c->grpc);
     return c->http == NULL || http1_conn_want_read(c->http);
 }
@@ -461,6 +462,12 @@ static int begin_http(struct conn *c, uint64_t now)
     return map_u64_put(&s->by_http, (uint64_t)(uintptr_t)c->http, c);
 }
 
+static void feed_protocol(struct conn *c, struct bytes data, uint64_t now)
+{
+    c->closing = (c->grpc != NULL ? grpc_conn_feed(c->grpc, data.data, data.len, now)
+                                  : http1_conn_feed(c->http, data.data, data.len, now)) < 0;
+}
+
 /* Gathers the first bytes until they tell the protocol, then hands them on. */
 static int sniff(struct conn *c, struct bytes data, uint64_t now)
 {
@@ -476,32 +483,32 @@ static int sniff(struct conn *c, struct bytes data, uint64_t now)
     case SNIFF_HTTP1: rc = begin_http(c, now); break;
     }
     if (rc < 0) return rc;
-    if (c->grpc != NULL) rc = grpc_conn_feed(c->grpc, c->first, c->first_len, now);
-    if (c->http != NULL) rc = http1_conn_feed(c->http, c->first, c->first_len, now);
-    c->closing = rc < 0;
-    data = bytes_of(data.data + n, data.len - n);
-    if (data.len == 0 || c->closing) return 0;
-    if (c->grpc != NULL) rc = grpc_conn_feed(c->grpc, data.data, data.len, now);
-    if (c->http != NULL) rc = http1_conn_feed(c->http, data.data, data.len, now);
-    c->closing = rc < 0;
+    feed_protocol(c, bytes_of(c->first, c->first_len), now);
+    if (data.len > n && !c->closing) feed_protocol(c, bytes_of(data.data + n, data.len - n), now);
     return 0;
+}
+
+/* A held connection is still read, so that it is closed when its client gives up. */
+static bool must_wait(const struct conn *c, struct bytes data)
+{
+    const struct bytes asks = bytes_str("GET /metrics ");
+    const atomic_bool *holds = c->set->limits.holds;
+    if (c->held.len > 0) return true;
+    if (holds == NULL || !atomic_load(holds) || !conn_serves_clients(c->face)) return false;
+    return data.len < asks.len || memcmp(data.data, asks.data, asks.len) != 0;
 }
 
 static int feed(struct conn *c, struct bytes data)
 {
     uint64_t now = c->set->clock->mono_ns(c->set->clock->arg);
-    int rc = 0;
     if (c->bridge != NULL) bridge_set_time(c->bridge, now);
-    if (c->grpc != NULL) {
-        rc = grpc_conn_feed(c->grpc, data.data, data.len, now);
-        c->closing = rc < 0;
-    } else if (c->http != NULL) {
-        rc = http1_conn_feed(c->http, data.data, data.len, now);
-        c->closing = rc < 0;
-    } else {
-        return sniff(c, data, now);
+    if (c->grpc != NULL || c->http != NULL) {
+        feed_protocol(c, data, now);
+        return 0;
     }
-    return 0;
+    if (!must_wait(c, data)) return sniff(c, data, now);
+    set_due(c, GRPC_NEVER);
+    return buf_put_bytes(&c->held, data);
 }
 
 /* Ends an input event: sends what is ready, and sees to it that the new requests are submitted. */
@@ -602,6 +609,7 @@ void conn_set_add(struct conn_set *s, int fd, struct conn_face face)
     }
     c->set = s;
     c->face = face;
+    buf_init(&c->held, s->alloc, HELD_BYTES + NET_READ_BYTES);
     uint64_t wait_ms = SNIFF_TIMEOUT_MS + (face.accept.tls != NULL ? NET_HANDSHAKE_TIMEOUT_MS : 0);
     c->due_ns = s->clock->mono_ns(s->clock->arg) + wait_ms * 1000000ULL;
     c->linger_ns = GRPC_NEVER;
@@ -657,6 +665,21 @@ int conn_set_new(struct loop *loop, const struct alloc *alloc, const struct cloc
     }
     *out = s;
     return 0;
+}
+
+void conn_set_release(struct conn_set *s)
+{
+    struct list *next = NULL;
+    for (struct list *at = s->conns.next; at != &s->conns; at = next) {
+        next = at->next;
+        struct conn *c = LIST_OBJECT(at, struct conn, link);
+        struct buf held = c->held;
+        if (held.len == 0) continue;
+        c->held = BUF_EMPTY;
+        set_due(c, s->clock->mono_ns(s->clock->arg) + SNIFF_TIMEOUT_MS * 1000000ULL);
+        on_received(c, buf_bytes(&held));
+        buf_deinit(&held);
+    }
 }
 
 void conn_set_drain(struct conn_set *s)

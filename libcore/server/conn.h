@@ -5,6 +5,8 @@
 #ifndef SERVER_CONN_H
 #define SERVER_CONN_H
 
+#include <stdatomic.h>
+
 #include "base/heap.h"
 #include "base/list.h"
 #include "net/net.h"
@@ -18,13 +20,20 @@ struct conn_face {
     struct net_accept_opts accept;
 };
 
+static inline bool conn_serves_clients(struct conn_face face)
+{
+    return face.grpc || (face.http && face.http_kind == RPC_HTTP_CLIENT);
+}
+
 /* Limits of connections, from the configuration. */
 struct conn_limits {
     struct grpc_conn_opts grpc;
     struct http1_opts http;
     bool client_cert_auth; /* a client certificate's CommonName identifies a user */
     bool gateway;          /* client listeners serve the JSON gateway */
-    struct v2_shared *v2;  /* not NULL: they serve the v2 API */
+    /* While this is set, clients get only /metrics. The others wait, as in the listen queue. */
+    const atomic_bool *holds; /* may be NULL */
+    struct v2_shared *v2;     /* not NULL: they serve the v2 API */
 };
 
 struct conn_set; /* the connections of one io thread */
@@ -36,6 +45,9 @@ int conn_set_new(struct loop *loop, const struct alloc *alloc, const struct cloc
 
 /* Takes the socket `fd`; on error it is closed. Loop's thread. */
 void conn_set_add(struct conn_set *s, int fd, struct conn_face face);
+
+/* Serves the connections that have waited, after `holds` has been cleared. */
+void conn_set_release(struct conn_set *s);
 
 /* Begins a graceful stop of all connections; new ones are closed at once. */
 void conn_set_drain(struct conn_set *s);

@@ -53,6 +53,7 @@ struct control {
     struct task version_task; /* posted once, when the cluster has a version */
     bool version_posted;      /* the apply actor's */
     bool said_ready;          /* the ready message has been logged */
+    size_t said_missing;      /* the number of initial members in the last STATUS= */
     uint64_t removed_ns;      /* when the member learnt of its removal; 0: not removed */
     bool removal_logged;      /* the reason for running after removal has been logged */
     int stop_signal;

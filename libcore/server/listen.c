@@ -21,11 +21,6 @@ struct handover {
     struct conn_face face;
 };
 
-static bool serves_clients(struct conn_face face)
-{
-    return face.grpc || (face.http && face.http_kind == RPC_HTTP_CLIENT);
-}
-
 /* Returns the listener of the same kind that is bound to `address` with the other scheme. */
 static struct listener *find_twin(struct server *s, const struct net_address *address,
                                   struct conn_face face)
@@ -33,7 +28,7 @@ static struct listener *find_twin(struct server *s, const struct net_address *ad
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         struct listener *l = &s->net.listeners[i];
         struct net_address bound;
-        if (!serves_clients(l->face) || !serves_clients(face)) continue;
+        if (!conn_serves_clients(l->face) || !conn_serves_clients(face)) continue;
         if (l->face.grpc != face.grpc || net_address_parse(&bound, l->url, NULL) < 0) continue;
         if (bound.tls != address->tls && strcmp(bound.place, address->place) == 0) return l;
     }
@@ -129,6 +124,7 @@ int server__listen(struct server *s, struct errmsg *em)
         errmsg_set(em, "--listen-peer-urls has more than %d URLs", (int)PEER_LISTENERS_MAX);
         return E_CONFIG;
     }
+    s->net.limits.holds = &s->net.holds;
     s->net.limits.client_cert_auth = c->client_cert_auth;
     server__choose_source(s);
     /* Before binding, or members that start together would wait for each other's response. */
@@ -146,7 +142,7 @@ static bool is_full(void *arg)
     size_t count = atomic_load(&s->net.handed_out);
     for (unsigned i = 0; i < s->net.io_count; i++)
         count += conn_set_open(s->net.io[i].conns);
-    return server__descriptors_spent(l->s, count, serves_clients(l->face));
+    return server__descriptors_spent(l->s, count, conn_serves_clients(l->face));
 }
 
 static void on_handover(struct task *task)
@@ -227,29 +223,47 @@ static void hand_over(void *arg, int fd)
     server__unpark(s);
 }
 
-int server__accept(struct server *s, bool clients, struct errmsg *em)
+static int start_accepting(struct server *s, bool clients, bool announces, struct errmsg *em)
 {
     ASSERT(server__has_role(ROLE_CONTROL));
     static const struct net_listener_handler handler = {.accepted = hand_over, .is_full = is_full};
     for (unsigned i = 0; i < s->net.listener_count; i++) {
         struct listener *l = &s->net.listeners[i];
-        if (serves_clients(l->face) != clients || l->accepting || l->socket == NULL) continue;
-        int rc = net_listener_start(l->socket, s->control.loop, &handler, l);
+        if (conn_serves_clients(l->face) != clients || l->announced || l->socket == NULL) continue;
+        int rc = l->accepting ? 0 : net_listener_start(l->socket, s->control.loop, &handler, l);
         if (rc < 0) {
             errmsg_set(em, "cannot watch %s", l->url);
             return rc;
         }
         l->accepting = true;
+        l->announced = announces;
+        if (!announces) continue;
         LOG(s->log, LOG_INFO, clients ? "serving client traffic" : "serving metrics",
             LOGF_STR("address", l->url));
     }
     return 0;
 }
 
+int server__accept(struct server *s, bool clients, struct errmsg *em)
+{
+    if (clients && atomic_exchange(&s->net.holds, false)) server__call_io(s, conn_set_release);
+    return start_accepting(s, clients, true, em);
+}
+
+int server__hold_clients(struct server *s, struct errmsg *em)
+{
+    for (unsigned i = 0; i < s->net.listener_count; i++) {
+        if (conn_serves_clients(s->net.listeners[i].face) && s->net.listeners[i].accepting)
+            return 0;
+    }
+    atomic_store(&s->net.holds, true);
+    return start_accepting(s, true, false, em);
+}
+
 static void log_listener(const struct server *s, const struct listener *l)
 {
     struct net_address address;
-    if (!serves_clients(l->face) || net_address_parse(&address, l->url, NULL) < 0) return;
+    if (!conn_serves_clients(l->face) || net_address_parse(&address, l->url, NULL) < 0) return;
     const char *with_grpc = l->face.http ? "grpc+http" : "grpc";
     const struct log_field traffic = LOGF_STR("traffic", l->face.grpc ? with_grpc : "http");
     if (l->face.accept.tls == NULL || l->face.accept.plain_too) {

@@ -26,7 +26,7 @@ struct listener {
     struct net_listener *socket;
     const char *url;
     struct conn_face face;
-    bool accepting;
+    bool accepting, announced;
 };
 
 struct network {
@@ -42,6 +42,7 @@ struct network {
     atomic_size_t handed_out; /* accepted, and not yet with their io thread */
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;
+    atomic_bool holds;               /* as in struct conn_limits */
     bool said_serving, said_healthy; /* in the log output; control thread */
 };
 
@@ -52,6 +53,9 @@ int server__listen_peers(struct server *s, struct errmsg *em);
 int server__listen_clients(struct server *s, struct errmsg *em);
 /* Lets connections in on listeners of this kind. */
 int server__accept(struct server *s, bool clients, struct errmsg *em);
+/* Opens the client ports only for /metrics, unless they are open already. Other clients wait until
+ * server__accept(). Errors: as that function. */
+int server__hold_clients(struct server *s, struct errmsg *em);
 /* Logs that clients are served, once they are, and each change of gRPC health. At each tick. */
 void server__log_service(struct server *s);
 /* Starts the thread of `io`, whose loop exists. Errors: E_NOMEM, E_BUSY. */

@@ -3,6 +3,7 @@
 
 #include "alarm/alarm.h"
 #include "base/err.h"
+#include "health/bootstrap.h"
 #include "membership/membership.h"
 #include "server/cluster/changes.h"
 #include "server/metrics_int.h"
@@ -34,6 +35,15 @@ int server__put_condition(const struct scrape *c, const char *name, struct buf *
         rc = prom_put_count(out, name, PROM_LABELS("reason", health_reason_row(r)->name),
                             health_has_reason(condition, r));
     }
+    return rc;
+}
+
+int server__put_awaited(const struct scrape *c, const char *name, struct buf *out)
+{
+    const struct health_wait wait = health_wait(&c->s->status.health);
+    int rc = 0;
+    for (size_t i = 0; i < wait.count && rc == 0; i++)
+        rc = put_named(out, name, "member", wait.labels[i]);
     return rc;
 }
 

@@ -8,6 +8,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "gateway/gateway.h"
+#include "health/bootstrap.h"
 #include "os/clock.h"
 #include "os/heap.h"
 #include "os/pool.h"
@@ -80,6 +81,24 @@ static bool awaits_version(struct server *s)
     return !decided && waited_ns < (uint64_t)s->face.member.election_ns;
 }
 
+/* An installer may start the missing initial members only once this one is ready, so that is
+ * reported when upstream would report it. The metrics name those members for `etcd-ctl doctor`. */
+static void report_wait(struct server *s)
+{
+    const struct health_wait wait = health_wait(&s->status.health);
+    struct errmsg text = {"STATUS="};
+    struct errmsg em = {""};
+    if (wait.count == s->control.said_missing) return;
+    s->control.said_missing = wait.count;
+    if (wait.count > 0 && server__hold_clients(s, &em) < 0) server__fatal(s, &em);
+    for (size_t i = 0; i < wait.count; i++)
+        errmsg_set(&text, "%s%s%s", text.text, i == 0 ? "waits for the initial members " : ",",
+                   wait.labels[i]);
+    text.text[strcspn(text.text, "\n")] = '\0'; /* a name must not begin another assignment */
+    (void)sdnotify(text.text, NULL);
+    if (wait.has_majority) (void)sdnotify("READY=1", NULL);
+}
+
 /* A member that has stepped aside may never publish itself, but must answer probes and send clients
  * away. So every reason opens the port; what the member answers there is up to rpc/admit/admit.h.
  * Its start ends once it is ready, or refuses its clients. */
@@ -88,6 +107,7 @@ static void serve_if_ready(struct server *s)
     struct errmsg em = {""};
     int starting = SERVER_STARTING;
     if (atomic_load(&s->corrupt.initial_pending) || atomic_load(&s->phase) > SERVER_SERVING) return;
+    report_wait(s);
     const struct health_condition condition = health_condition(&s->status.health);
     if (!s->control.said_ready && atomic_load(&s->control.published) && !condition.refuses &&
         !server__awaits_promotion(s) && !awaits_version(s))

@@ -161,6 +161,7 @@ static void ask(void *arg, struct probe *p, size_t index)
 void doctor_examine(struct survey *s, struct diagnosis *d)
 {
     struct asking k = {.d = d};
+    survey_ask_silent(s);
     while ((k.query = diagnosis_next(d)) != DIAGNOSIS_DONE) {
         if (k.query == DIAGNOSIS_CERTIFICATES) {
             read_certificates(s, d);

@@ -11,7 +11,11 @@
 #include "os/heap.h"
 #include "os/thread.h"
 
-enum { RESPONSES_BYTES_MAX = 16 * 1024 * 1024, LINKS_POLL_NS = 100 * 1000 * 1000 };
+enum {
+    RESPONSES_BYTES_MAX = 16 * 1024 * 1024,
+    LINKS_POLL_NS = 100 * 1000 * 1000,
+    SILENT_WAIT_NS = 1000 * 1000 * 1000
+};
 
 /* --- one probe -------------------------------------------------------------------------------- */
 
@@ -68,15 +72,22 @@ void probe_fetch_metrics(struct probe *p)
     p->facts.metrics = buf_bytes(&p->metrics.text);
 }
 
-/* A request without credentials is answered at once, if only with a refusal. A member that has lost
- * its users with its store takes no login, but reports its condition: `p` keeps that client. */
-static bool is_running(struct probe *p, const struct cli_words *endpoint)
+static bool dial_anonymously(const struct probe *p, struct client **out)
 {
     struct ctl anonymous = *p->ctl;
-    struct ctl_rpc rpc = {.arena = &p->arena};
+    struct bytes endpoint = bytes_str(p->facts.endpoint);
     struct errmsg ignored = {""};
     anonymous.login.user = NULL;
-    if (ctl_dial(&anonymous, endpoint, &rpc.client, &ignored, NULL) != CLI_OK) return false;
+    return ctl_dial(&anonymous, &(struct cli_words){&endpoint, 1}, out, &ignored, NULL) == CLI_OK;
+}
+
+/* A request without credentials is answered at once, if only with a refusal. A member that has lost
+ * its users with its store takes no login, but reports its condition: `p` keeps that client. */
+static bool is_running(struct probe *p)
+{
+    struct ctl_rpc rpc = {.arena = &p->arena};
+    struct errmsg ignored = {""};
+    if (!dial_anonymously(p, &rpc.client)) return false;
     const Etcdserverpb__StatusResponse *status = ctl_status(p->ctl, &rpc, &ignored);
     if (status != NULL && diagnosis_is_brief(status)) {
         p->client = rpc.client;
@@ -97,7 +108,7 @@ static void query(void *arg, struct probe *p, size_t index)
         const bool waited = p->facts.rc == E_DEADLINE_EXCEEDED || p->facts.rc == E_TIMEOUT ||
                             p->facts.rc == E_NO_LEADER;
         const bool asks = s->diagnoses_logins && (waited || p->facts.rc == E_STEPPED_ASIDE);
-        p->facts.login_stalls = asks && is_running(p, &words) && waited;
+        p->facts.login_stalls = asks && is_running(p) && waited;
         if (p->client == NULL) return;
     }
     probe_update_status(p);
@@ -180,6 +191,26 @@ void survey_each(struct survey *s, survey_visit_fn visit, void *arg)
 static void fetch_metrics(void *arg, struct probe *p, size_t index)
 {
     probe_fetch_metrics(p);
+}
+
+static bool has_timed_out(const struct probe *p)
+{
+    return p->facts.rc == E_DEADLINE_EXCEEDED;
+}
+
+static void fetch_from_silent(void *arg, struct probe *p, size_t index)
+{
+    struct client *client = p->client;
+    if (client == NULL && !dial_anonymously(p, &client)) return;
+    (void)metrics_fetch(&p->metrics, p->ctl, client,
+                        ctl_min((uint64_t)p->ctl->globals.command_timeout_ns, SILENT_WAIT_NS));
+    p->facts.metrics = buf_bytes(&p->metrics.text);
+    if (client != p->client) client_free(client);
+}
+
+void survey_ask_silent(struct survey *s)
+{
+    if (survey_newest(s, false) == NULL) visit_chosen(s, has_timed_out, fetch_from_silent, NULL);
 }
 
 void survey_await_links(struct survey *s, int64_t wait_ns)

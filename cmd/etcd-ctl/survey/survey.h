@@ -49,6 +49,10 @@ struct diagnosis_cluster survey_facts(const struct survey *s);
 /* Returns the probe of diagnosis_newest(), or NULL. */
 const struct probe *survey_newest(const struct survey *s, bool with_list);
 
+/* If no probe has a status, fetches the metrics of those that have timed out: an initial member
+ * that waits for the others serves nothing else. */
+void survey_ask_silent(struct survey *s);
+
 /* Fetches the metrics again while they show a link that is down. Gives up after `wait_ns`. */
 void survey_await_links(struct survey *s, int64_t wait_ns);
 

@@ -127,6 +127,7 @@ static inline void make_member(struct world *w, size_t i)
     w->url_of[i] = w->urls[i];
     w->cluster.members[i] = m;
     make_status(w, i);
+    if (f->down < 0) m->metrics = metrics_of(f->metrics);
     if (f->down < 0 || f->unstarted || f->foreign) return;
     m->status = &w->statuses[i][0];
     m->proxy = f->proxy;

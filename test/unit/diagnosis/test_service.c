@@ -35,6 +35,13 @@ static void a_silent_member_gets_its_cause(void **state)
         {.name = "login without a leader",
          .m = {[2] = {.down = E_DEADLINE_EXCEEDED, .login_stalls = true}},
          .findings = {"warning m3: cannot complete a login"}},
+        {.name = "it waits for the other initial members",
+         .m = {[0] = {.down = E_DEADLINE_EXCEEDED,
+                      .metrics = "etcd_server_awaited_initial_member{member=\"b=http://b\"} 1\n"
+                                 "etcd_server_awaited_initial_member{member=\"c=http://c\"} 1\n"
+                                 "etcd_server_awaited_initial_member 1\n"}},
+         .count = 1,
+         .findings = {"broken m1: waits for the initial members b=http://b, c=http://c | mount"}},
         {.name = "proxy",
          .m = {[0] = {.proxy = true}},
          .count = 1,

@@ -359,6 +359,7 @@ def metrics_are_upstreams(folder):
     alerts need is there."""
     table = {name: (kind, "-", "-") for name, kind in OUR_METRICS.items()}
     table["etcd_server_condition"] = ("gauge", "reason", "-")
+    table["etcd_server_awaited_initial_member"] = ("gauge", "member", "-")
     table["etcd_server_build_info"] = ("gauge", "commit;release", "-")
     table["etcd_server_data_comparisons_total"] = ("counter", "-", "-")
     with open(shared("spec", "metrics.tsv")) as text:
