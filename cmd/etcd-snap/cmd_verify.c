@@ -205,36 +205,47 @@ static bool is_members_file(const char *name)
            wal_fs_has_suffix(name, ".snap.db");
 }
 
-static int verify_folder(struct verifier *v, const char *given, struct errmsg *em)
+/* Verifies the files that no manifest describes, and returns their number. Sets `*has_backups` if
+ * one of them is a snapshot outside a member's directory. */
+static int verify_files(struct verifier *v, const char *where, bool is_member, bool *has_backups,
+                        struct errmsg *em)
 {
-    struct datadir dir;
-    struct wal_path path;
-    struct disk_stat st;
+    const struct backup_dir dir = {os_disk(), &os_heap, where};
     struct wal_fs_names names = {0};
-    const struct disk *d = os_disk();
-    const struct backup_dir backups = {d, &os_heap, given};
-    if (backup_is_archive(&backups)) return verify_archive(v, given, NULL);
-    int rc = offline_check_unmixed(&v->t->tool.opts, given, em);
-    if (rc == 0) rc = verify_backups(v, given, NULL, em);
-    bool has_backups = rc > 0;
-    bool any = has_backups;
-    if (rc >= 0) rc = offline_dir_paths(d, given, NULL, &dir, em);
-    if (rc < 0) return rc;
-    const char *where = d->stat(d->arg, dir.snap, &st) == 0 && st.is_dir ? dir.snap : given;
-    rc = wal_fs_list(d, &os_heap, where, &names, em);
+    struct wal_path path;
+    int count = 0;
+    int rc = wal_fs_list(dir.disk, dir.alloc, where, &names, em);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         const char *name = names.v[i];
-        const bool is_loose = where == given && !is_members_file(name) &&
-                              backup_loose_kind(&backups, name) == BACKUP_LOOSE_PLAIN;
-        if (!is_loose && !is_members_file(name)) continue;
-        any = true;
-        has_backups |= is_loose;
+        if (!is_members_file(name)) {
+            if (is_member || backup_loose_kind(&dir, name) != BACKUP_LOOSE_PLAIN) continue;
+            *has_backups = true;
+        }
+        count++;
         rc = wal_fs_join(where, name, &path, em);
         if (rc == 0) rc = verify_file(v, path.text, path.text);
     }
     wal_fs_names_deinit(&names);
-    if (rc == 0 && has_backups) rc = verify_archives(v, given, em);
-    if (rc < 0 || any) return rc;
+    return rc < 0 ? rc : count;
+}
+
+static int verify_folder(struct verifier *v, const char *given, struct errmsg *em)
+{
+    struct datadir dir;
+    struct disk_stat st;
+    const struct disk *d = os_disk();
+    if (backup_is_archive(&(struct backup_dir){d, &os_heap, given}))
+        return verify_archive(v, given, NULL);
+    int rc = offline_check_unmixed(&v->t->tool.opts, given, em);
+    if (rc == 0) rc = verify_backups(v, given, NULL, em);
+    bool has_backups = rc > 0;
+    if (rc >= 0) rc = offline_dir_paths(d, given, NULL, &dir, em);
+    if (rc < 0) return rc;
+    const bool is_member = d->stat(d->arg, dir.snap, &st) == 0 && st.is_dir;
+    rc = verify_files(v, is_member ? dir.snap : given, is_member, &has_backups, em);
+    if (rc < 0) return rc;
+    if (has_backups) return verify_archives(v, given, em);
+    if (rc > 0) return 0;
     errmsg_set(em, "no snapshot or store found in \"%s\" or in its member/snap", given);
     return E_NOENT;
 }

@@ -468,7 +468,7 @@ static int conclude(const struct job *j, struct errmsg *em)
 
 /* --- in order --------------------------------------------------------------------------------- */
 
-/* The targets are marked as soon as they are known, since finding and reading the source is slow. */
+/* The targets are marked as soon as they are known, since reading the source is slow. */
 static int run_steps(struct job *j, struct offline_restore *r, struct errmsg *em)
 {
     struct offline_restore_content content;

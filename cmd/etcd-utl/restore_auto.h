@@ -19,7 +19,8 @@ int restore_auto_revision(const struct restore_source *s, int64_t latest, int64_
                           struct errmsg *em);
 
 /* Chooses a revision above `latest` and the other backups without the clock, where
- * restore_auto_revision() has failed. Warns, and clears `em`. Errors: E_INVAL no higher one is left. */
+ * restore_auto_revision() has failed. Warns, and clears `em`.
+ * Errors: E_INVAL no higher one is left. */
 int restore_next_revision(const struct restore_source *s, int64_t latest, int64_t *out,
                           struct errmsg *em);
 

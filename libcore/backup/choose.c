@@ -216,7 +216,7 @@ static void report_newer(const struct choice *c, const struct backup_entry *chos
 
 static bool may_be_newer(const struct backup_entry *e, const struct backup_entry *chosen)
 {
-    if (chosen == NULL || e->lineage == 0) return has_later_name(e->name.text, chosen);
+    if (e->lineage == 0) return has_later_name(e->name.text, chosen);
     if (e->manifest.taken.time_ms > chosen->manifest.taken.time_ms) return true;
     return e->lineage == chosen->lineage ? e > chosen
                                          : !backup_surely_before(&e->manifest, &chosen->manifest);
@@ -230,7 +230,7 @@ static int report_skipped(const struct choice *c, const struct backup_entry *cho
     for (size_t i = c->catalog.count; i-- > 0;) {
         const struct backup_entry *e = &c->catalog.v[i];
         if (chosen != NULL && e->lineage != 0 && goes_on(c, e, chosen)) continue;
-        if (!may_be_newer(e, chosen)) {
+        if (chosen != NULL && !may_be_newer(e, chosen)) {
             if (e->checked && e->rc == 0 && e->lineage != chosen->lineage) report_other(c, e);
         } else if (e->rc == 0 || e->rc == E_CORRUPT || e->rc == E_NOENT) {
             report_newer(c, chosen, e);
@@ -243,7 +243,7 @@ static int report_skipped(const struct choice *c, const struct backup_entry *cho
 }
 
 /* Returns whether `name` is a file without a manifest that was written after `e`. If `e` is NULL,
- * only a file with a backup's name counts, so that a directory of other files gets a short error. */
+ * only a file with a backup's name counts, so a directory of other files gets a short error. */
 static bool is_later_loose(const struct backup_dir *d, const char *name,
                            const struct backup_entry *e)
 {

@@ -42,7 +42,7 @@ struct backup_wish {
 int backup_choose(const struct backup_dir *d, const struct backup_wish *wish,
                   struct backup_manifest *out, struct errmsg *em);
 
-/* Sets the path of the newest backup, even if it is suspect or has no manifest, for a verdict on it.
+/* Finds the newest backup, even if it is suspect or has no manifest, for a verdict on it.
  *
  * Errors: E_NOTFOUND there is none; E_CORRUPT it does not match its manifest, is missing, or its
  *         manifest is damaged; E_UNSUPPORTED it is filtered; those of backup_catalog_read() and

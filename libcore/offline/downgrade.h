@@ -18,8 +18,8 @@ struct offline_migration {
 
 /* Checks that the open directory can be migrated, and catches up (dir/dir.h) if that matters and is
  * possible. Changes nothing. Errors: E_UNSUPPORTED the member has diverged, a start has work to
- * finish, the cluster has several members, or a store of 3.4 is to get a version; `members_error` if an old store is to become ours
- * without its WAL; those of offline_dir_prepare(). */
+ * finish, the cluster has several members, or a store of 3.4 is to get a version; `members_error`
+ * if an old store is to become ours without its WAL; those of offline_dir_prepare(). */
 int offline_migration_check(struct offline_dir *d, const struct offline_migration *m,
                             struct errmsg *em);
 

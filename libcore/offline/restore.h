@@ -65,8 +65,7 @@ struct offline_restore_content {
     int64_t last_row; /* its revision, to which the bump is added, as upstream does */
     int64_t revision; /* that clients have seen; higher if a compaction has removed the last rows */
     const struct membership *members;
-    bool
-        has_later_writes; /* from the WAL beside a member's store, which a copy of that file lacks */
+    bool has_later_writes; /* from the WAL beside a member's store; a copy of the file lacks them */
 };
 
 /* The new cluster. */

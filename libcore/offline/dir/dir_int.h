@@ -23,7 +23,7 @@ int offline__dir_need_wal(const struct offline_dir *d, struct errmsg *em);
 /* Sets `current`, `members` and `applied` to those of the store alone. */
 void offline__dir_use_store(struct offline_dir *d);
 
-/* After a catch-up: warns of what `current` may lack, and of a directory that the server refuses. */
+/* After a catch-up: warns of what `current` may lack, and if the server would not start. */
 void offline__dir_warn_of_rest(const struct offline_dir *d);
 
 #endif

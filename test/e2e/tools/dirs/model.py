@@ -196,7 +196,7 @@ class Story:
             server.spawn()
             until(lambda: has_caught_up(server, port), "the committed entries")
             server.stop()
-            server = self.restored(db(server), "--skip-hash-check")
+            server = self.restored(shutil.copy(db(server), server.folder), "--skip-hash-check")
         server.start()
         if compact_at is not None:
             server.ctl("compaction", str(compact_at), "--physical", check=False)

@@ -531,7 +531,7 @@ def a_restored_destination_is_copied_again(folder):
         shutil.rmtree(p.dest.data)
         run("etcd-utl", "snapshot", "restore", f"{folder}/backups", f"--data-dir={p.dest.data}",
             f"--name={p.dest.name}", f"--initial-cluster={p.dest.name}={url}",
-            f"--initial-advertise-peer-urls={url}")
+            f"--initial-advertise-peer-urls={url}", "--initial-cluster-token=etcd-cluster")
         p.dest.start()
 
     put(p.source, "lost")
