@@ -35,10 +35,11 @@ def a_watcher_from_the_past_catches_up_and_then_shares(folder):
     past = Watch(proxy).create("k", start=revisions[1])
     future = Watch(proxy).create("k", start=revisions[-1] + 2)
     expect(past.values(3), list("123"))
-    until(lambda: watches_at(m) == 1, "one watch at the cluster")
+    until(lambda: watches_at(m) == 2, "the shared watch, and that of the future start")
     for value in "45":
         direct.put("k", value)
     expect([past.values(2), live.values(2), future.values(1)], [list("45"), list("45"), ["5"]])
+    until(lambda: watches_at(m) == 1, "one watch at the cluster")
 
 
 def each_watcher_has_its_own_options(folder):
