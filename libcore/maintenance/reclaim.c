@@ -66,9 +66,20 @@ static bool near_quota(const struct maintenance_facts *f, int64_t bytes)
 
 /* --- defragmentation -------------------------------------------------------------------------- */
 
-int64_t maintenance_reclaim_needed_bytes(const struct maintenance_facts *f)
+static int64_t margin_bytes(int64_t copy)
 {
-    return f->copy + f->copy / 8 + MARGIN_BYTES;
+    ASSERT(copy >= 0);
+    return copy / 8 + MARGIN_BYTES;
+}
+
+int64_t maintenance_reclaim_needed_bytes(int64_t copy)
+{
+    return copy + margin_bytes(copy);
+}
+
+bool maintenance_reclaim_crowds_disk(int64_t copy, int64_t room)
+{
+    return room < margin_bytes(copy) / 2;
 }
 
 static bool in_reserve(const struct maintenance_facts *f)
@@ -169,7 +180,7 @@ static enum maintenance_action defragment_step(struct maintenance_reclaim *r,
     if (held_ns(&r->due_ns, due, f->now_ns) < r->wait_ns) return MAINTENANCE_NOTHING;
     if (r->defragmenting || f->busy || f->now_ns < r->retry_ns) return MAINTENANCE_NOTHING;
     const bool reported = r->lacks_space;
-    r->lacks_space = f->room < maintenance_reclaim_needed_bytes(f);
+    r->lacks_space = f->room < maintenance_reclaim_needed_bytes(f->copy);
     if (r->lacks_space) return reported ? MAINTENANCE_NOTHING : MAINTENANCE_REPORT_SPACE;
     if (f->aside) return MAINTENANCE_NOTHING;
     r->defragmenting = true;

@@ -110,7 +110,14 @@ void maintenance_reclaim_disarmed(struct maintenance_reclaim *r);
  * a compaction at a later revision frees them, so a write must be accepted, whatever the quota. */
 bool maintenance_needs_write(const struct maintenance_facts *f);
 
-/* Returns the room that a defragmentation needs before it begins. */
-int64_t maintenance_reclaim_needed_bytes(const struct maintenance_facts *f);
+/* These two bind every copy that no client has asked for, also a conversion. `copy` and `room` are
+ * as in struct maintenance_facts. */
+
+/* Returns the room that the copy needs before it begins: its size, and a margin for the writes. */
+int64_t maintenance_reclaim_needed_bytes(int64_t copy);
+
+/* Returns true if the running copy must be given up, since less than half of that margin is left.
+ * The other half takes the writes until its file is gone. */
+bool maintenance_reclaim_crowds_disk(int64_t copy, int64_t room);
 
 #endif

@@ -89,6 +89,7 @@ static int step(struct server *s, struct store_item *item, const struct server_j
     uint64_t start_ns = now_ns(s);
     const uint64_t yielded_ns = job->yielded_ns;
     int rc = backend_defrag_step(item->copy, STEP_ROWS, &item->em);
+    if (rc == 1 && item->automatic && server__store_check_room(s, &item->em) < 0) return E_NOSPACE;
     if (rc != 1 || counter_get(&s->counts.wal_bytes) == log_bytes || server__hurries(s)) return rc;
     const uint64_t worked_ns = now_ns(s) - start_ns - (job->yielded_ns - yielded_ns);
     thread_pause(pace_pause_ns(PACE_DEFRAGMENT, worked_ns));

@@ -256,7 +256,6 @@ static struct maintenance_facts observe(struct server *s)
                                   .busy = busy,
                                   .copies = copies,
                                   .aside = health_condition(&s->status.health).reasons != 0};
-    const bool expands = server__store_expands(s);
     f.busy |= server__store_outgrows_quota(s, false);
     f.short_of_memory = atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
     f.memory_limit = (int64_t)atomic_load(&s->pressure.limit);
@@ -266,7 +265,7 @@ static struct maintenance_facts observe(struct server *s)
     f.keys = mvcc_key_count(s->mvcc);
     f.live_keys = mvcc_live_count(s->mvcc);
     f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
-    f.copy = expands ? (int64_t)atomic_load(&s->store.plain_bytes) : f.store_in_use;
+    f.copy = (int64_t)server__store_copy_bytes(s);
     if (f.alarm) {
         struct alarms *alarms = s->face.member.alarms(s);
         f.own_alarm = alarm_find(alarms, own_alarm(s));
@@ -336,7 +335,7 @@ void server__maintenance_tick(struct server *s)
         break;
     case MAINTENANCE_REPORT_SPACE:
         LOG(s->log, LOG_WARN, "auto defragmentation waits for disk space",
-            LOGF_INT("needed-bytes", maintenance_reclaim_needed_bytes(&f)),
+            LOGF_INT("needed-bytes", maintenance_reclaim_needed_bytes(f.copy)),
             LOGF_INT("available-bytes", f.room > 0 ? f.room : 0),
             LOGF_STR("advice", "free disk space, or run `etcd-ctl defrag`, which may use the "
                                "member's reserves"));

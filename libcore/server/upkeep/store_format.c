@@ -25,16 +25,24 @@ enum backend_compression server__store_compression(const struct server *s)
     return c;
 }
 
-bool server__store_expands(const struct server *s)
+/* Returns true if a defragmentation would leave compressed rows uncompressed. */
+static bool expands(const struct server *s)
 {
     return backend_compression_expands(atomic_load(&s->store.format), server__store_compression(s));
 }
 
-/* Returns what a copy may take at most, as backend_defrag_bytes() does on the store thread. */
-static uint64_t copy_bytes_max(const struct server *s)
+uint64_t server__store_copy_bytes(const struct server *s)
 {
-    const bool expands = server__store_expands(s);
-    return atomic_load(expands ? &s->store.plain_bytes : &s->store.db_in_use_bytes);
+    return atomic_load(expands(s) ? &s->store.plain_bytes : &s->store.db_in_use_bytes);
+}
+
+int server__store_check_room(struct server *s, struct errmsg *em)
+{
+    const struct node_space_facts f = server__space_measure(s);
+    const int64_t copy = (int64_t)server__store_copy_bytes(s);
+    if (!maintenance_reclaim_crowds_disk(copy, node_space_store_room(&f))) return 0;
+    errmsg_set(em, "the copy was given up before it filled the disk; free disk space");
+    return E_NOSPACE;
 }
 
 struct backend_quota server__store_quota(const struct server *s)
@@ -50,7 +58,7 @@ void server__store_note_copy(struct server *s, bool converts, uint64_t refused_b
 {
     ASSERT(server__has_role(ROLE_STORE));
     atomic_store(&s->store.refused_share[converts],
-                 (double)refused_bytes / (double)copy_bytes_max(s));
+                 (double)refused_bytes / (double)server__store_copy_bytes(s));
 }
 
 bool server__store_outgrows_quota(const struct server *s, bool converts)
@@ -60,14 +68,14 @@ bool server__store_outgrows_quota(const struct server *s, bool converts)
     const struct backend_size now = {.total_bytes = atomic_load(&s->store.db_bytes),
                                      .in_use_bytes = atomic_load(&s->store.db_in_use_bytes)};
     if (share == 0) return false;
-    const uint64_t rounded_up = (uint64_t)(share * (double)copy_bytes_max(s)) + 1;
+    const uint64_t rounded_up = (uint64_t)(share * (double)server__store_copy_bytes(s)) + 1;
     return backend_quota_check(&quota, now, rounded_up, NULL) < 0;
 }
 
 bool server__store_needs_recompression(const struct server *s)
 {
     const uint64_t dense_bytes = server__dense_bytes(s);
-    return atomic_load(&s->store.format) >= 3 && !server__store_expands(s) &&
+    return atomic_load(&s->store.format) >= 3 && !expands(s) &&
            dense_bytes < APPLY_QUOTA_BYTES_DEFAULT / 2 &&
            atomic_load(&s->store.db_in_use_bytes) > dense_bytes &&
            backend_lmdb_is_as_built(s->store.lmdb);
@@ -187,6 +195,8 @@ static int copy_store(struct server *s, struct errmsg *em)
                        "--quota-backend-bytes, or compact and defragment the store");
     } else if (rc == E_TOOBIG) {
         errmsg_set(em, "the copy would not fit the quota; raise --quota-backend-bytes");
+    } else if (rc == E_NOSPACE) {
+        errmsg_set(em, "the copy and the writes beside it need more free disk space");
     } else if (rc == E_CANCELED) {
         errmsg_set(em, "the conversion has given way to a request or a snapshot");
     } else if (rc < 0) {
@@ -235,11 +245,11 @@ static void convert(void *arg)
 static bool has_space(struct server *s)
 {
     struct store_conversion *c = &s->store.conversion;
-    const uint64_t needed = copy_bytes_max(s);
-    const bool fits = atomic_load(&s->space.room) > (int64_t)needed;
+    const int64_t needed = maintenance_reclaim_needed_bytes((int64_t)server__store_copy_bytes(s));
+    const bool fits = atomic_load(&s->space.store_room) >= needed;
     if (!fits && !c->lacks_space) {
         struct errmsg em;
-        errmsg_set(&em, "a copy of the store needs %" PRIu64 " bytes of free disk space", needed);
+        errmsg_set(&em, "a copy of the store needs %" PRId64 " bytes of free disk space", needed);
         LOG(s->log, LOG_WARN, "the store keeps its format for now", LOGF_STR("error", em.text));
     }
     c->lacks_space = !fits;

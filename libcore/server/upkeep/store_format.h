@@ -13,8 +13,13 @@ struct server;
 /* Returns the setting of --store-compression. Any thread. */
 enum backend_compression server__store_compression(const struct server *s);
 
-/* Returns true if a defragmentation would leave compressed rows uncompressed. Any thread. */
-bool server__store_expands(const struct server *s);
+/* Returns what a copy may take at most, as backend_defrag_bytes() does on the store thread. Any
+ * thread. */
+uint64_t server__store_copy_bytes(const struct server *s);
+
+/* Measures the disk beside a running copy that no client has asked for. Any thread.
+ * Errors: E_NOSPACE the copy must be given up, or writes would soon be refused. */
+int server__store_check_room(struct server *s, struct errmsg *em);
 
 /* Returns true if a tool has just built the store for the default quota, and the member's smaller
  * one needs denser rows. Thread: the one that opens the store. */

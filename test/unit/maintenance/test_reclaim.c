@@ -209,6 +209,12 @@ static void it_waits_for_disk_space_and_reports_that_once(void **state)
     assert_false(m.r.lacks_space);
 }
 
+static void a_copy_is_given_up_with_half_of_its_margin_left(void **state)
+{
+    assert_false(maintenance_reclaim_crowds_disk(800 * MIB, 58 * MIB));
+    assert_true(maintenance_reclaim_crowds_disk(800 * MIB, 58 * MIB - 1));
+}
+
 static void it_waits_while_the_store_is_copied_or_the_member_is_aside(void **state)
 {
     struct member m = busy_member(QUOTA_MIB, 1);
@@ -409,6 +415,7 @@ int main(void)
         cmocka_unit_test(free_pages_that_do_not_count_need_no_defragmentation),
         cmocka_unit_test(a_full_quota_recovers_within_two_minutes),
         cmocka_unit_test(pages_that_a_compaction_leaves_in_use_are_packed_once),
+        cmocka_unit_test(a_copy_is_given_up_with_half_of_its_margin_left),
         cmocka_unit_test(each_needs_its_flag),
         cmocka_unit_test(an_alarm_for_the_disk_needs_no_flag),
     };

@@ -288,10 +288,10 @@ def a_conversion_of_the_format_waits_for_space(folder):
                 raw.put(key, value_of(key, 1000000))
         member.stop()
         set_format(member.data, 2)
-        filler = fill(path, 30 * MB)
+        filler = fill(path, 50 * MB)  # enough for the copy, but not for its margin
         member.start()
         line = until(lambda: logged(member, "the store keeps its format"), "a warning")[0]
-        expect_in("free disk space", line["error"])
+        expect_in("bytes of free disk space", line["error"])
         member.ctl("put", "still", "serving")
         expect(has_format(2), True)
         os.unlink(filler)

@@ -92,6 +92,17 @@ def a_clients_defragmentation_goes_first(folder):
     expect(get_all(m), pairs)
 
 
+def it_gives_up_before_the_disk_is_full(folder: str) -> None:
+    """It begins again once there is space."""
+    m, _, _ = old_member(folder, 2)
+    with contextlib.ExitStack() as disk:
+        with converting(m):
+            disk.enter_context(fault("full", m))
+        expect_in("more free disk space", until(lambda: logged(m, KEEPS), "its end")[0]["error"])
+        expect((metric(m, FORMAT), os.path.exists(f"{db(m)}.tmp.defrag")), (2, False))
+    wait_for_format(m, 3)
+
+
 def crowd_out(member):
     """Starts the member, and writes over half of SMALL_QUOTA during its conversion."""
     with converting(member):
@@ -267,6 +278,7 @@ def register(tap):
                       a_kill_at_any_step_loses_nothing, number)
     for case in (
         a_clients_defragmentation_goes_first,
+        it_gives_up_before_the_disk_is_full,
         it_ends_before_its_file_fills_the_quota,
         a_restart_gives_it_no_more_of_the_quota,
         it_ends_before_its_rows_fill_a_quota_of_bytes_in_use,
