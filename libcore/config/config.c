@@ -133,15 +133,18 @@ int config_split(struct arena *arena, const char *text, struct config_list *out)
     return 0;
 }
 
-/* The rest is for the page cache that holds the store, and for the kernel's socket buffers. */
-uint64_t config_cgroup_memory_limit(void)
+#define CGROUP_MEMBERSHIP "/proc/self/cgroup"
+#define CGROUP_ROOT       "/sys/fs/cgroup"
+
+uint64_t config_cgroup_memory_usable(void)
 {
-    return cgroup_memory_limit("/proc/self/cgroup", "/sys/fs/cgroup");
+    return cgroup_memory_usable(CGROUP_MEMBERSHIP, CGROUP_ROOT);
 }
 
+/* The rest is for the page cache that holds the store, and for the kernel's socket buffers. */
 uint64_t config_auto_memory_limit(uint64_t bytes_min)
 {
-    const uint64_t share = config_cgroup_memory_limit() / 4 * 3;
+    const uint64_t share = cgroup_memory_limit(CGROUP_MEMBERSHIP, CGROUP_ROOT) / 4 * 3;
     return share > 0 && share < bytes_min ? bytes_min : share;
 }
 

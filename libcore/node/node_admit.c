@@ -191,7 +191,8 @@ enum { DELETION_MARGIN_SHARE = 6 };
  * twice as much. Deletions that follow each other would otherwise each get the same memory. */
 enum { RUN_COPIES = 3 };
 
-/* About half of a deletion's memory is the pages of its commit. */
+/* About half of a deletion's memory is the pages of its commit, and up to two thirds with long keys.
+ * Only the smaller share is sure to be reused, and only the larger one bounds the file's growth. */
 bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
 {
     const uint64_t limit = atomic_load(&a->cgroup_bytes);
@@ -201,7 +202,8 @@ bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
     const uint64_t more = bytes + bytes / DELETION_MARGIN_SHARE - reused;
     const uint64_t in_flight = atomic_load(&a->deleting_bytes);
     const uint64_t uncommitted = RUN_COPIES * (uint64_t)mvcc_run_bytes(a->opts.mvcc);
-    return atomic_load(&a->cgroup_used) + in_flight + uncommitted + more <= limit;
+    const uint64_t in_file = a->store_in_memory ? (bytes + in_flight + uncommitted) / 3 * 2 : 0;
+    return atomic_load(&a->cgroup_used) + in_flight + uncommitted + more + in_file <= limit;
 }
 
 bool node_admit_deletion(struct node_admit *a, uint64_t bytes)

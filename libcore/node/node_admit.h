@@ -45,10 +45,12 @@ struct node_admit {
     _Atomic int64_t clear_revision;            /* the last one seen outside the reserve */
     _Atomic uint64_t reserve_refusals;
     _Atomic int64_t stuck_revision; /* the driver's: only a later one lets the store shrink */
-    /* The driver's: the cgroup's limit (0: none), and what the process has taken of it. */
+    /* The driver's: the cgroup's limit less its files on tmpfs (0: no limit), and what the process
+     * has taken of that. */
     _Atomic uint64_t cgroup_bytes, cgroup_used;
     _Atomic uint64_t reusable_bytes; /* of that, what LMDB keeps for its next commit */
     _Atomic uint64_t deleting_bytes; /* of the large deletions in flight */
+    bool store_in_memory; /* the driver's: on tmpfs, so a commit's pages count again in the file */
 };
 
 /* Returns true if node_admit_write() can refuse a write. */

@@ -2,10 +2,12 @@
  * host's path, so every level up to the root is tried. */
 #include "os/cgroup.h"
 
+#include <linux/magic.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statfs.h>
 
 enum { PATH_BYTES_MAX = 4096, NUMBERS_BYTES_MAX = 64, CPUS_MAX = 1 << 20 };
 
@@ -71,19 +73,24 @@ static uint64_t bytes_in(const struct place *p, const char *name)
     return limit_from(bytes[0]);
 }
 
-/* In v1 this is the only sign of a limit above the part of the hierarchy that is mounted. */
-static uint64_t inherited_bytes(const struct place *p)
+/* Returns a figure of memory.stat, or 0. `name` ends with its space. */
+static uint64_t statistic(const struct place *p, const char *name)
 {
-    static const char NAME[] = "hierarchical_memory_limit ";
     char line[NUMBERS_BYTES_MAX];
     int64_t bytes = 0;
     FILE *f = open_at(p, "memory.stat");
     if (f == NULL) return 0;
     while (fgets(line, sizeof line, f) != NULL) {
-        if (strncmp(line, NAME, strlen(NAME)) == 0) bytes = strtoll(line + strlen(NAME), NULL, 10);
+        if (strncmp(line, name, strlen(name)) == 0) bytes = strtoll(line + strlen(name), NULL, 10);
     }
     (void)fclose(f);
     return limit_from(bytes);
+}
+
+/* In v1 this is the only sign of a limit above the part of the hierarchy that is mounted. */
+static uint64_t inherited_bytes(const struct place *p)
+{
+    return statistic(p, "hierarchical_memory_limit ");
 }
 
 static uint64_t memory_at(const struct place *p)
@@ -91,6 +98,14 @@ static uint64_t memory_at(const struct place *p)
     if (p->controller[0] != '\0')
         return smaller(bytes_in(p, "memory.limit_in_bytes"), inherited_bytes(p));
     return smaller(bytes_in(p, "memory.max"), bytes_in(p, "memory.high"));
+}
+
+static uint64_t usable_at(const struct place *p)
+{
+    const uint64_t limit = memory_at(p);
+    if (limit == 0) return 0;
+    const uint64_t shared = statistic(p, p->controller[0] != '\0' ? "total_shmem " : "shmem ");
+    return shared < limit ? limit - shared : 1;
 }
 
 struct resource {
@@ -138,4 +153,15 @@ unsigned cgroup_cpu_quota(const char *membership, const char *root)
 uint64_t cgroup_memory_limit(const char *membership, const char *root)
 {
     return limit_of(&(struct resource){"/memory", ",memory,", memory_at}, membership, root);
+}
+
+uint64_t cgroup_memory_usable(const char *membership, const char *root)
+{
+    return limit_of(&(struct resource){"/memory", ",memory,", usable_at}, membership, root);
+}
+
+bool cgroup_charges_files(const char *path)
+{
+    struct statfs fs;
+    return statfs(path, &fs) == 0 && fs.f_type == TMPFS_MAGIC;
 }

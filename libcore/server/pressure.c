@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/poison.h"
 #include "config/size.h"
+#include "os/cgroup.h"
 #include "os/heap.h"
 #include "os/pool.h"
 #include "os/proc.h"
@@ -99,7 +100,10 @@ struct node_admit *server__admit_init(struct server *s)
                                                       .mvcc = s->mvcc,
                                                       .status = &s->status,
                                                       .alloc = s->alloc};
-    s->pressure.admit.cgroup_bytes = config_cgroup_memory_limit();
+    s->pressure.admit.cgroup_bytes = config_cgroup_memory_usable();
+    s->pressure.admit.store_in_memory = cgroup_charges_files(s->dir.snap);
+    s->pressure.files_in_memory = s->pressure.admit.store_in_memory ||
+                                  cgroup_charges_files(s->dir.wal);
     if (reserve > 0 && reserve < 4 * c->max_request_bytes) {
         LOG(s->log, LOG_WARN,
             "the quota's reserve holds fewer than four of the largest requests, which may be "
@@ -172,7 +176,7 @@ static void trim(struct work *w)
     pool_trim(s->pool);
     /* Without a free descriptor the cgroup would seem to have no limit. */
     const int rc = proc_anonymous_bytes(&resident);
-    if (rc != E_IO) p->admit.cgroup_bytes = config_cgroup_memory_limit();
+    if (rc != E_IO) p->admit.cgroup_bytes = config_cgroup_memory_usable();
     if (rc != E_IO && s->config->memory_limit_follows)
         p->cgroup_limit = config_auto_memory_limit(MEMORY_LIMIT_BYTES_MIN);
     if (atomic_exchange(&p->store_closed, false) || p->urgent || rc < 0 ||
@@ -222,6 +226,9 @@ static void measure_for_deletions(struct server *s)
     struct node_admit *a = &s->pressure.admit;
     uint64_t used = 0;
     if (a->cgroup_bytes == 0 || counted_memory(s, &used) < 0) return;
+    /* On tmpfs each write takes from the limit, so the figure of the last trim() is too old. */
+    const uint64_t usable = s->pressure.files_in_memory ? config_cgroup_memory_usable() : 0;
+    if (usable != 0) a->cgroup_bytes = usable;
     a->cgroup_used = used;
     a->reusable_bytes = atomic_load(&s->pressure.lmdb_bytes);
 }

@@ -34,6 +34,7 @@ struct pressure {
     uint64_t trimmed_ns;            /* control loop: when freed memory last went back */
     uint64_t tidied_ns;             /* control loop: when the I/O threads last freed blocks */
     bool tidying;                   /* control loop: that was at its last tick */
+    bool files_in_memory;           /* the store or the WAL is on tmpfs; set at the start */
     struct work trim;               /* a worker's while `trimming` */
     bool urgent;                    /* likewise: memory is short, so any gain counts */
     int64_t least_slack;            /* likewise; see pressure_wants_trim() */

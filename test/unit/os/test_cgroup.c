@@ -97,9 +97,34 @@ static void the_smallest_memory_limit_counts_in_both_versions(void **state)
     assert_int_equal(memory_for("4:memory:/\n"), 65536);
 }
 
+static uint64_t usable_for(const char *membership)
+{
+    char path[PATH_BYTES];
+    put(".", "membership", membership);
+    (void)snprintf(path, sizeof path, "%s/membership", root);
+    return cgroup_memory_usable(path, root);
+}
+
+static void each_limit_loses_the_shared_memory_of_its_own_group(void **state)
+{
+    put("a/b", "memory.stat", "anon 7\nshmem 300\nshmem_thp 0\n");
+    assert_int_equal(usable_for("0::/a/b\n"), 0);
+    put("a/b", "memory.max", "1000\n");
+    assert_int_equal(usable_for("0::/a/b\n"), 700);
+    put("a", "memory.max", "2000\n");
+    put("a", "memory.stat", "shmem 1500\n");
+    assert_int_equal(usable_for("0::/a/b\n"), 500);
+    put("a", "memory.stat", "shmem 2000\n");
+    assert_int_equal(usable_for("0::/a/b\n"), 1);
+    put("memory", "memory.stat", "shmem 1\nhierarchical_memory_limit 900\ntotal_shmem 100\n");
+    assert_int_equal(usable_for("4:memory:/\n"), 800);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(each_limit_loses_the_shared_memory_of_its_own_group, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(the_smallest_memory_limit_counts_in_both_versions, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(the_smallest_quota_above_counts_rounded_up, set_up,

@@ -162,6 +162,15 @@ static void a_range_needs_memory_for_each_key(void **state)
     expect_need("etcdserverpb.KV", "DeleteRange", &delete_of(&w.arena, "1", "3")->base, 2000);
 }
 
+static void on_tmpfs_the_tombstones_count_again_in_the_file(void **state)
+{
+    const uint64_t bytes = UINT64_C(2000) * KEY_COST;
+    w.admit.store_in_memory = true;
+    assert_int_equal(delete_range("1", "3", with_margin(bytes) + bytes / 2),
+                     GRPC_RESOURCE_EXHAUSTED);
+    assert_int_equal(delete_range("1", "3", with_margin(bytes) + bytes), GRPC_OK);
+}
+
 static void a_txn_counts_each_key_of_any_branch_once(void **state)
 {
     txn_request *txn = txn_new(&w.arena);
@@ -262,6 +271,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, begin, end)
     const struct CMUnitTest tests[] = {
         T(a_range_needs_memory_for_each_key),
+        T(on_tmpfs_the_tombstones_count_again_in_the_file),
         T(a_txn_counts_each_key_of_any_branch_once),
         T(a_revocation_counts_the_keys_of_its_lease),
         T(a_piece_is_deleted_without_any_memory_left),

@@ -1,5 +1,6 @@
 """A deletion that does not fit into the cgroup is refused before it is proposed."""
 import re
+from pathlib import Path
 
 from cluster import Cluster, upstream
 from harness import expect, expect_in, until
@@ -15,7 +16,9 @@ def a_deletion_that_cannot_fit_is_refused(folder, mixed=False):
     cluster = Cluster(folder, "--unsafe-no-fsync", size=3 if mixed else 1,
                       programs=[None, upstream(), upstream()] if mixed else None)
     m = cluster[0]
-    m.wrap = in_cgroup(folder, 2 * MIB)
+    m.wrap = in_cgroup(folder, 2048 * MIB)
+    for name in ("memory.stat", "memory/memory.stat"):  # files on tmpfs leave 2 MiB of that
+        Path(folder, "groups", name).write_text(f"shmem {2046 * MIB}\ntotal_shmem {2046 * MIB}\n")
     cluster.start()
     revoke = ("/etcdserverpb.Lease/LeaseRevoke", message((1, LEASE)))
     with Raw(m.endpoint) as raw:
