@@ -12,6 +12,7 @@
 #include "base/url.h"
 #include "config/cluster.h"
 #include "config/compaction.h"
+#include "config/ineffective.h"
 #include "config/size.h"
 #include "maintenance/quota.h"
 #include "maintenance/reclaim.h"
@@ -214,18 +215,6 @@ static int check_compaction(const struct config *c, struct errmsg *em)
 {
     struct auto_compact a;
     return auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &a, em);
-}
-
-static int warn_compaction(struct config *c)
-{
-    struct auto_compact a;
-    const int rc =
-        auto_compact_parse(c->auto_compaction_mode, c->auto_compaction_retention, &a, NULL);
-    if (rc < 0 || !a.mode_ignored) return rc;
-    return config__warn(c,
-                        "--auto-compaction-retention=%s is a duration, so compaction is periodic; "
-                        "remove --auto-compaction-mode=revision, or give a number of revisions",
-                        c->auto_compaction_retention);
 }
 
 /* A file may spell out the default of --initial-cluster beside discovery, as in upstream. */
@@ -452,13 +441,10 @@ static int default_data_dir(struct config *c)
 }
 
 /* A compaction under NOSPACE would be of no use if the alarm stayed. */
-static int resolve_quota_compaction(struct config *c)
+static void default_auto_disarm(struct config *c)
 {
-    if (c->quota_compaction == 0) return 0;
-    if (c->quota_backend_bytes < 0)
-        return config__warn(c, "--quota-compaction has no effect, because there is no quota");
-    if (!is_set(c, CONFIG_auto_disarm)) c->auto_disarm = true;
-    return 0;
+    if (c->quota_compaction > 0 && c->quota_backend_bytes >= 0 && !is_set(c, CONFIG_auto_disarm))
+        c->auto_disarm = true;
 }
 
 /* Who listens for clients at places of its own choice must say where they find it. */
@@ -492,8 +478,8 @@ int config__check(struct config *c, struct errmsg *em)
     config__sort_urls(c);
     if (rc == 0) rc = limit_sizes(c);
     if (rc == 0) rc = resolve_memory_limit(c);
-    if (rc == 0) rc = resolve_quota_compaction(c);
-    if (rc == 0) rc = warn_compaction(c);
+    default_auto_disarm(c);
+    if (rc == 0) rc = config__warn_ineffective(c);
     if (rc == 0) rc = warn_sizes(c);
     if (rc == 0) rc = warn_deprecated(c);
     if (rc == 0) rc = default_peer_urls(c);

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/json.h"
 #include "config/config.h"
+#include "config/ineffective.h"
 #include "os/log.h"
 
 enum { ROTATION_MB_MAX = 1 << 30, ROTATION_COUNT_MAX = INT32_MAX };
@@ -156,11 +157,17 @@ int config_log_rotation(const struct config *c, struct log_rotation *out, struct
     return 0;
 }
 
-static int check_rotation(const struct config *c, struct errmsg *em)
+size_t config__log_file_count(const struct config *c)
 {
     size_t files = 0;
     for (size_t i = 0; i < c->log_outputs.count; i++)
         files += is_stream(c->log_outputs.items[i]) ? 0 : 1;
+    return files;
+}
+
+static int check_rotation(const struct config *c, struct errmsg *em)
+{
+    const size_t files = config__log_file_count(c);
     if (files > 1 || (files == 0 && c->log_outputs.count == 1 && c->audit_log[0] == '\0')) {
         errmsg_set(em, "--log-outputs requires a single file path when --enable-log-rotation is "
                        "set");

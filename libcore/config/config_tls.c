@@ -2,6 +2,7 @@
 #include "base/err.h"
 #include "base/text.h"
 #include "config/config.h"
+#include "config/ineffective.h"
 #include "config/suites.h"
 
 /* Go's names, and two older ones that upstream knows. */
@@ -113,8 +114,7 @@ static int check_versions(const struct config *c, struct errmsg *em)
     return E_CONFIG;
 }
 
-/* Returns the first URL of `list` that needs TLS, or NULL. */
-static const char *tls_url(const struct config_list *list)
+const char *config__tls_url(const struct config_list *list)
 {
     for (size_t i = 0; i < list->count; i++) {
         const char *url = list->items[i];
@@ -123,12 +123,11 @@ static const char *tls_url(const struct config_list *list)
     return NULL;
 }
 
-/* Returns the first listener that uses the clients' TLS flags, or NULL. */
-static const char *client_tls_url(const struct config *c)
+const char *config__client_tls_url(const struct config *c)
 {
-    const char *url = tls_url(&c->listen_client_urls);
-    if (url == NULL) url = tls_url(&c->listen_client_http_urls);
-    return url != NULL ? url : tls_url(&c->listen_metrics_urls);
+    const char *url = config__tls_url(&c->listen_client_urls);
+    if (url == NULL) url = config__tls_url(&c->listen_client_http_urls);
+    return url != NULL ? url : config__tls_url(&c->listen_metrics_urls);
 }
 
 /* A listener with a TLS scheme is refused without a certificate, never served in plain text. */
@@ -136,23 +135,23 @@ static int check_schemes(const struct config *c, struct errmsg *em)
 {
     bool client = c->auto_tls || c->cert_file[0] != '\0' || c->key_file[0] != '\0';
     bool peer = c->peer_auto_tls || c->peer_cert_file[0] != '\0' || c->peer_key_file[0] != '\0';
-    const char *url = tls_url(&c->listen_client_urls);
-    if (url == NULL) url = tls_url(&c->listen_client_http_urls);
-    if (!peer && tls_url(&c->listen_peer_urls) != NULL) {
+    const char *url = config__tls_url(&c->listen_client_urls);
+    if (url == NULL) url = config__tls_url(&c->listen_client_http_urls);
+    if (!peer && config__tls_url(&c->listen_peer_urls) != NULL) {
         errmsg_set(em,
                    "cannot listen on TLS for %s: KeyFile and CertFile are not presented; set "
                    "--peer-cert-file and --peer-key-file, or --peer-auto-tls",
-                   tls_url(&c->listen_peer_urls));
+                   config__tls_url(&c->listen_peer_urls));
     } else if (!client && url != NULL) {
         errmsg_set(em,
                    "TLS key/cert (--cert-file, --key-file) must be provided for client url %s with "
                    "HTTPS scheme",
                    url);
-    } else if (!client && tls_url(&c->listen_metrics_urls) != NULL) {
+    } else if (!client && config__tls_url(&c->listen_metrics_urls) != NULL) {
         errmsg_set(em,
                    "client TLS key/cert (--cert-file, --key-file) must be provided for metrics "
                    "secure url %s",
-                   tls_url(&c->listen_metrics_urls));
+                   config__tls_url(&c->listen_metrics_urls));
     } else {
         return 0;
     }
@@ -242,10 +241,11 @@ static int check_admissions(const struct config *c, struct errmsg *em)
     static const enum config_id PEER[DEMANDS] = {
         CONFIG_peer_client_cert_auth, CONFIG_peer_cert_allowed_cn,
         CONFIG_peer_cert_allowed_hostname, CONFIG_peer_crl_file, CONFIG_peer_trusted_ca_file};
-    const struct admission client = {
-        "", client_tls_url(c), c->auto_tls && c->cert_file[0] == '\0' && c->key_file[0] == '\0',
-        c->trusted_ca_file[0] != '\0', first_set(c, CLIENT, DEMANDS)};
-    const struct admission peer = {"peer-", tls_url(&c->listen_peer_urls),
+    const struct admission client = {"", config__client_tls_url(c),
+                                     c->auto_tls && c->cert_file[0] == '\0' &&
+                                         c->key_file[0] == '\0',
+                                     c->trusted_ca_file[0] != '\0', first_set(c, CLIENT, DEMANDS)};
+    const struct admission peer = {"peer-", config__tls_url(&c->listen_peer_urls),
                                    c->peer_auto_tls && c->peer_cert_file[0] == '\0' &&
                                        c->peer_key_file[0] == '\0',
                                    c->peer_trusted_ca_file[0] != '\0', first_set(c, PEER, DEMANDS)};

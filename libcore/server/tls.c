@@ -110,11 +110,7 @@ static const char *fixture_path(struct server *s, const struct side *side, const
 static int apply_auto_tls(struct server *s, struct side *side, struct errmsg *em)
 {
     struct tls_opts *o = &side->opts;
-    if (!side->automatic) return 0;
-    if (has_certificate(side)) {
-        LOG(s->log, LOG_WARN, "ignoring auto TLS since certs given", LOGF_STR("for", side->name));
-        return 0;
-    }
+    if (!side->automatic || has_certificate(side)) return 0;
     const char *dir = fixture_path(s, side, "");
     o->cert_file = fixture_path(s, side, "/cert.pem");
     o->key_file = fixture_path(s, side, "/key.pem");

@@ -381,8 +381,10 @@ static void what_is_switched_off_may_be_described(void **state)
                 "--discovery-cert=c", "--distributed-tracing-sampling-rate=5", "--cors=*"),
           NO_WORDS);
     assert_int_equal(o.rc, 0);
-    assert_int_equal(o.c.warnings.count, 1);
-    assert_string_equal(o.c.warnings.items[0], "--bcrypt-cost must be from 4 to 31; using 10");
+    assert_int_equal(o.c.warnings.count, 4);
+    assert_string_equal(o.c.warnings.items[1],
+                        "--discovery-srv-name has no effect, because --discovery-srv is not set");
+    assert_string_equal(o.c.warnings.items[3], "--bcrypt-cost must be from 4 to 31; using 10");
     config_deinit(&o.c);
     parse(&o, WORDS("--max-request-bytes=0"), NO_WORDS);
     assert_int_equal(o.c.warnings.count, 1);
