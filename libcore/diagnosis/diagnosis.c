@@ -35,13 +35,14 @@ static const struct check {
      diagnosis__peer_latency, NULL},
     {"certificates", "a-certificate-expires", NOTHING, NULL, diagnosis__certificates},
     {"member-list", "the-member-lists-differ", ANY_STATUS, NULL, diagnosis__member_lists},
+    {"root-password", "root-has-an-empty-password", NOTHING, NULL, diagnosis__root_password},
 };
 enum { CHECK_COUNT = sizeof CHECKS / sizeof *CHECKS };
 _Static_assert((int)CHECK_COUNT <= (int)DIAGNOSIS_CHECKS_MAX, "each may be skipped");
 
 /* --- for the checks --------------------------------------------------------------------------- */
 
-static void note_skipped(struct diagnosis *d)
+void diagnosis__skip(struct diagnosis *d)
 {
     const char *name = CHECKS[d->state->check].name;
     if (d->skipped_count > 0 && d->skipped[d->skipped_count - 1] == name) return;
@@ -55,7 +56,7 @@ void diagnosis__find(struct diagnosis *d, enum diagnosis_severity severity,
 {
     const struct check *check = &CHECKS[d->state->check];
     ASSERT((next_step == NULL) == (severity == DIAGNOSIS_OK));
-    if (severity == DIAGNOSIS_SKIPPED) note_skipped(d);
+    if (severity == DIAGNOSIS_SKIPPED) diagnosis__skip(d);
     if (severity == DIAGNOSIS_SKIPPED && d->limits->strict) severity = DIAGNOSIS_WARNING;
     struct diagnosis_finding f = {check->name, check->entry, severity, p, next_step, {""}};
     va_list args;
@@ -124,7 +125,7 @@ static enum diagnosis_query run_check(struct diagnosis *d, const struct check *c
 {
     if (d->state->round == 0) d->state->first_finding = d->findings.len;
     if (d->state->round == 0 && check->needs > knowledge_of(d->cluster)) {
-        note_skipped(d);
+        diagnosis__skip(d);
         return DIAGNOSIS_DONE;
     }
     if (check->step != NULL) return check->step(d);

@@ -13,7 +13,7 @@
 /* In rising order. */
 enum diagnosis_severity { DIAGNOSIS_OK, DIAGNOSIS_SKIPPED, DIAGNOSIS_WARNING, DIAGNOSIS_BROKEN };
 
-enum { DIAGNOSIS_CHECKS_MAX = 17, DIAGNOSIS_URLS_MAX = 8 /* of one member that are tried */ };
+enum { DIAGNOSIS_CHECKS_MAX = 18, DIAGNOSIS_URLS_MAX = 8 /* of one member that are tried */ };
 
 /* The limits beyond which a check warns. */
 struct diagnosis_limits {
@@ -54,6 +54,7 @@ enum diagnosis_query {
     /* Read if it serves; status, which is `earlier`; `members` if it has given a list before, and
      * otherwise status. */
     DIAGNOSIS_MEMBERS,
+    DIAGNOSIS_EMPTY_LOGIN, /* `login_rc`, of one try as root with an empty password */
     DIAGNOSIS_PEER_URLS, /* `dials`; then metrics for a while, as long as diagnosis_links_down() */
     DIAGNOSIS_CERTIFICATES /* `certificate`; also `own_certificate` and `now_s` of the diagnosis */
 };
@@ -61,7 +62,7 @@ enum diagnosis_query {
 struct diagnosis_answer {
     const Etcdserverpb__StatusResponse *earlier;
     const Etcdserverpb__HashKVResponse *hash; /* NULL: `hash_rc` and the member's `why` explain */
-    int hash_rc;
+    int hash_rc, login_rc;
     const Etcdserverpb__MemberListResponse *members; /* or NULL */
     /* For each peer URL in diagnosis_member_list(): 0 if it accepts a connection, E_CONNREFUSED,
      * or an error that says nothing about the member. */
@@ -76,7 +77,8 @@ struct diagnosis {
     const struct diagnosis_cluster *cluster;
     const struct diagnosis_limits *limits;
     /* Of the last query: */
-    bool asked[DIAGNOSIS_MEMBERS_MAX]; /* the members that get it, which all have a status */
+    bool asked
+        [DIAGNOSIS_MEMBERS_MAX]; /* the members that get it; they have a status, but for a login */
     int64_t hash_revision;
     /* Set by the caller, as the query says: */
     struct diagnosis_answer answers[DIAGNOSIS_MEMBERS_MAX];

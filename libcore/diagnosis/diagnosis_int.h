@@ -28,6 +28,7 @@ struct diagnosis__state {
     size_t check;                            /* the place of the running check in the table */
     size_t round;                            /* the number of queries that it has made */
     size_t first_finding;                    /* the offset of its findings */
+    size_t login_at;                         /* the member that was asked for a login */
     struct diagnosis__hashes {
         size_t serving;
         int64_t compacted; /* the highest revision compacted before this round, or -1 */
@@ -48,6 +49,8 @@ struct diagnosis__state {
 __attribute__((format(printf, 5, 6))) void
 diagnosis__find(struct diagnosis *d, enum diagnosis_severity severity,
                 const struct diagnosis_member *p, const char *next_step, const char *format, ...);
+/* Lists the running check as skipped, without a finding. */
+void diagnosis__skip(struct diagnosis *d);
 bool diagnosis__found_nothing(const struct diagnosis *d);
 /* Adds the line that states what was checked, unless the running check has a finding. */
 #define PASS(d, ...)                                                                               \
@@ -80,6 +83,7 @@ void diagnosis__peer_latency(struct diagnosis *d);
  * with a status, unless the check takes some out of `asked`. */
 enum diagnosis_query diagnosis__hashes(struct diagnosis *d);
 enum diagnosis_query diagnosis__auth_revisions(struct diagnosis *d);
+enum diagnosis_query diagnosis__root_password(struct diagnosis *d);
 enum diagnosis_query diagnosis__peer_urls(struct diagnosis *d);
 enum diagnosis_query diagnosis__certificates(struct diagnosis *d);
 enum diagnosis_query diagnosis__member_lists(struct diagnosis *d);

@@ -27,6 +27,7 @@ struct diagnosis_member {
     int rc;            /* of the login or the status request */
     bool login_stalls; /* it has accepted the connection, but the login has timed out */
     bool serves;       /* the last linearizable read succeeded; otherwise `why` has the reason */
+    bool knows_root;   /* it has accepted a login as root with a password that is not empty */
     int read_rc;
     int64_t read_revision;
     struct bytes metrics; /* as base/prom_read.h takes them; empty if they are not known */

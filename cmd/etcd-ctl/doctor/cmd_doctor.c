@@ -165,17 +165,19 @@ static const struct cli_flag DOCTOR_ROWS[] = {
 const struct cli_command ctl_doctor_command = {
     .name = "doctor",
     .brief = "Check a cluster and suggest the next steps",
-    .details = "Check all members of a cluster: reachability, leader, versions, raft lag, lineage, "
-               "hashes, auth revisions, member lists, alarms, each member's condition, quota, "
-               "reclaimable space, WAL sync latency, peer URLs and latency, and certificates.\n\n"
-               "For each problem, the report gives the next step, and names an entry of the "
-               "manual, which is installed in share/doc/etcd-c. The checks change nothing, but "
-               "comparing the hashes reads each member's store once.\n\n"
-               "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
-               "broken or unreachable. The formats are simple, json and jsonl.\n\n"
-               "Examples:\n"
-               "  etcd-ctl doctor\n"
-               "  etcd-ctl doctor -w json | jq '.findings[] | select(.severity != \"ok\")'",
+    .details =
+        "Check all members of a cluster: reachability, leader, versions, raft lag, lineage, "
+        "hashes, auth revisions, member lists, alarms, each member's condition, quota, "
+        "reclaimable space, WAL sync latency, peer URLs and latency, certificates, and whether "
+        "root has an empty password.\n\n"
+        "For each problem, the report gives the next step, and names an entry of the "
+        "manual, which is installed in share/doc/etcd-c. The checks change nothing, but "
+        "comparing the hashes reads each member's store once.\n\n"
+        "The exit code is 0 if the cluster is healthy, 1 with warnings, and 2 if it is "
+        "broken or unreachable. The formats are simple, json and jsonl.\n\n"
+        "Examples:\n"
+        "  etcd-ctl doctor\n"
+        "  etcd-ctl doctor -w json | jq '.findings[] | select(.severity != \"ok\")'",
     .group = CTL_GROUP_CLUSTER,
     .rows = DOCTOR_ROWS,
     .row_count = sizeof DOCTOR_ROWS / sizeof *DOCTOR_ROWS,

@@ -125,6 +125,21 @@ static void fetch_members(struct probe *p, struct diagnosis_answer *a)
     }
 }
 
+static void try_empty_login(const struct survey *s, struct diagnosis *d)
+{
+    char root[] = "root";
+    Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
+    request.name = root;
+    for (size_t i = 0; i < s->count; i++) {
+        struct probe *p = s->probes[i];
+        struct ctl_rpc *rpc = PROBE_RPC(p);
+        if (!d->asked[i]) continue;
+        rpc->rc = E_CLOSED;
+        if (p->client != NULL) (void)ctl_call(p->ctl, rpc, &request.base, &p->facts.why);
+        d->answers[i].login_rc = rpc->rc;
+    }
+}
+
 struct asking {
     struct diagnosis *d;
     enum diagnosis_query query;
@@ -153,6 +168,7 @@ static void ask(void *arg, struct probe *p, size_t index)
         return;
     case DIAGNOSIS_MEMBERS: fetch_members(p, a); return;
     case DIAGNOSIS_PEER_URLS: try_peer_urls(p, k->d, a); return;
+    case DIAGNOSIS_EMPTY_LOGIN:
     case DIAGNOSIS_CERTIFICATES:
     case DIAGNOSIS_DONE: return;
     }
@@ -165,6 +181,8 @@ void doctor_examine(struct survey *s, struct diagnosis *d)
     while ((k.query = diagnosis_next(d)) != DIAGNOSIS_DONE) {
         if (k.query == DIAGNOSIS_CERTIFICATES) {
             read_certificates(s, d);
+        } else if (k.query == DIAGNOSIS_EMPTY_LOGIN) {
+            try_empty_login(s, d);
         } else {
             survey_each(s, ask, &k);
         }

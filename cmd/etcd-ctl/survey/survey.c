@@ -111,6 +111,8 @@ static void query(void *arg, struct probe *p, size_t index)
         p->facts.login_stalls = asks && is_running(p) && waited;
         if (p->client == NULL) return;
     }
+    p->facts.knows_root = client_login_count(p->client) > 0 &&
+                          strcmp(p->ctl->login.user, "root") == 0;
     probe_update_status(p);
     if (p->facts.status == NULL || p->facts.status->islearner) return;
     p->facts.members = ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);

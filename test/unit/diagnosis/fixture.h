@@ -24,9 +24,10 @@ enum list { RIGHT_LIST, NO_LIST, M1_AS_LEARNER, WITHOUT_M1, LISTS };
 
 struct fake {
     int down; /* the error of its status request */
-    bool unstarted, nameless, foreign, login_stalls, learner, leaderless, brief, proxy;
+    bool unstarted, nameless, foreign, login_stalls, learner, leaderless, brief, proxy, knows_root,
+        empty_password;
     bool busy; /* it has committed more than it has applied */
-    int read_rc, later_read_rc, hash_rc, dial_rc;
+    int read_rc, later_read_rc, hash_rc, dial_rc, login_rc;
     uint64_t behind;
     int64_t revision, size, unused, uncompressed, expires_s;
     int64_t compacted, later_compacted; /* "later" is from the second reading on, unless it is 0 */
@@ -60,7 +61,7 @@ struct world {
     Etcdserverpb__MemberListResponse lists[LISTS];
     char errors[SIZE][64], urls[SIZE][32], versions[SIZE][8];
     char *error_of[SIZE], *url_of[SIZE], nothing[1];
-    size_t hash_rounds;
+    size_t hash_rounds, logins;
 };
 
 static inline struct bytes metrics_of(const char *text)
@@ -131,6 +132,7 @@ static inline void make_member(struct world *w, size_t i)
     if (f->down < 0 || f->unstarted || f->foreign) return;
     m->status = &w->statuses[i][0];
     m->proxy = f->proxy;
+    m->knows_root = f->knows_root;
     if (f->proxy) m->id = 0;
     if (!f->learner && !f->proxy && f->list != NO_LIST) m->members = &w->lists[f->list];
     w->cluster.has_members |= m->members != NULL;
@@ -173,6 +175,11 @@ static inline void answer(struct world *w, struct diagnosis *d, enum diagnosis_q
     const struct fake *f = &w->row->m[i];
     struct diagnosis_member *m = &w->members[i];
     struct diagnosis_answer *a = &d->answers[i];
+    if (query == DIAGNOSIS_EMPTY_LOGIN) {
+        assert_int_equal(w->logins++, 0);
+        a->login_rc = f->empty_password ? 0 : f->login_rc < 0 ? f->login_rc : E_AUTH_NOT_ENABLED;
+        return;
+    }
     assert_non_null(m->status);
     a->earlier = m->status;
     m->status = &w->statuses[i][m->status == &w->statuses[i][0]];

@@ -4,7 +4,7 @@
 
 static void a_healthy_cluster_needs_five_queries(void **state)
 {
-    static const struct row ROW = {.name = "healthy"};
+    static const struct row ROW = {.m = {{.metrics = "etcd_debugging_auth_revision 1\n"}}};
     const struct diagnosis_limits limits = limits_of(&ROW);
     struct world w;
     make_world(&w, &ROW);

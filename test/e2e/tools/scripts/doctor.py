@@ -13,6 +13,7 @@ import time
 import types
 import urllib.request
 
+from auth_api import Api
 from cluster import EARLY_SNAPSHOTS, QUICK_ELECTIONS, SNAPSHOT_LAG, Cluster, upstream
 from harness import BIN, DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from pki import Authority
@@ -25,7 +26,7 @@ from tested import tested
 
 CHECKS = ["reachability", "leader", "versions", "raft-lag", "history", "hashes", "auth-revision",
           "alarms", "condition", "quota", "memory", "reclaimable", "sync-latency", "peer-urls",
-          "peer-latency", "certificates", "member-list"]
+          "peer-latency", "certificates", "member-list", "root-password"]
 EXIT_CODES = {"healthy": 0, "warnings": 1, "broken": 2}
 ANY_DISK = "--max-sync-latency=1h"
 ANY_LINK = "--max-peer-latency=1h"
@@ -259,6 +260,28 @@ def certificates_and_credentials(folder, variable):
                  if f["severity"] in ("warning", "broken")]
     expect(["--user" in f["next_step"] for f in anonymous], [True], anonymous)
     expect_problems(url, [], trust, "--min-cert-validity=24h", "--user=root:secret")
+
+
+def root_has_an_empty_password(folder):
+    """Only upstream gives root one; our member then serves that root too."""
+    cluster = Cluster(folder, "--bcrypt-cost=4", programs=[upstream(), None]).start()
+    with Api(cluster[0]) as theirs:
+        theirs.must("UserAdd", (1, "root"))
+        theirs.must("UserGrantRole", (1, "root"), (2, "root"))
+        cluster[0].insist("user", "add", "admin:secret")
+        cluster[0].insist("user", "grant-role", "admin", "root")
+        theirs.must("AuthEnable")
+
+        def severities(member, *flags):
+            return [f["severity"] for f in doctor(member.endpoint, *flags)
+                    if f["check"] == "root-password"]
+        cluster[1].insist("--user=admin:secret", "get", "key")
+        for member in cluster.members:
+            expect(severities(member) + severities(member, "--user=admin:secret"), ["broken"] * 2)
+        cluster[0].insist("--user=admin:secret", "user", "passwd", "root", "--interactive=false",
+                          input="new\n")
+        for member in cluster.members:
+            expect(severities(member) + severities(member, "--user=root:new"), ["ok"] * 2)
 
 
 def restore(member, backup, *flags):
@@ -614,6 +637,7 @@ def add(tap):
     for restarts, cure in ((True, "a restart"), (False, "a replacement")):
         tap.long_case(f"doctor, upstream: {cure} cures an auth revision",
                       the_cures_for_an_auth_revision, restarts)
+    tap.long_case("doctor, upstream: root has an empty password", root_has_an_empty_password)
     tap.case("doctor: a member has moved", a_member_has_moved)
     tap.case("doctor: a full disk is not a full quota", a_full_disk_is_not_a_full_quota)
     tap.long_case("doctor, upstream: versions differ", versions_differ_from_upstream)
