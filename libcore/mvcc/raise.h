@@ -9,7 +9,7 @@ typedef int (*mvcc_raise_put)(void *arg, enum table t, struct bytes key, struct 
 
 /* Calls `put` for each row that makes `revision` both the store's current revision and its
  * compacted one. They are the rows of `etcdutl snapshot restore --bump-revision --mark-compacted`.
- * `revision` is above the store's, and `put` borrows its spans. Returns the first error of `put`. */
+ * `revision` is above the store's, and `put` borrows its spans. Returns its first error. */
 int mvcc_raise_rows(int64_t revision, mvcc_raise_put put, void *arg);
 
 /* Commits those rows to `b`. A `struct mvcc` that was loaded from `b` must then be loaded again.

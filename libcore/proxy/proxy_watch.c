@@ -168,7 +168,7 @@ static void check_revision(struct watcher *w)
         proxy__watcher_break(w);
 }
 
-/* Notes the lineage in the response to a check, and returns whether the watcher has seen another. */
+/* Notes the lineage in the response to a check. Returns whether the watcher has seen another. */
 static bool changes_lineage(struct watcher *w, struct bytes checked)
 {
     const int64_t before = w->lineage;
