@@ -42,8 +42,8 @@ struct keyfiles_list {
     struct buf tail; /* records that are not committed */
 };
 
-/* Makes an empty list. Borrows `alloc` and `prefix` until keyfiles_list_deinit(), which drops what is not
- * committed and leaves an empty list. */
+/* Makes an empty list. Borrows `alloc` and `prefix` until keyfiles_list_deinit(), which drops
+ * what is not committed and leaves an empty list. */
 void keyfiles_list_init(struct keyfiles_list *l, const struct alloc *alloc, struct bytes prefix);
 void keyfiles_list_deinit(struct keyfiles_list *l);
 

@@ -1,6 +1,6 @@
 /* Reads the assignments of a .env file. There is no standard. KEYTEXT_DOTENV is what shells, Docker
- * Compose and the dotenv libraries have in common, without any expansion. KEYTEXT_SHELL gives the same
- * values, but refuses a line from which a shell would take another. The other two dialects are
+ * Compose and the dotenv libraries have in common, without any expansion. KEYTEXT_SHELL gives the
+ * same values, but refuses a line from which a shell would take another. The other two dialects are
  * those of `export --env-format`. See env_read.h. */
 #include "keytext/env_read.h"
 
@@ -299,7 +299,7 @@ static int take_quoted(struct parser *p)
 
 /* --- assignments ------------------------------------------------------------------------------ */
 
-/* Takes a character outside quotes, with the backslash before it. An escaped line end is dropped. */
+/* Takes a character outside quotes, with the backslash before it. Drops an escaped line end. */
 static int take_bare_for_systemd(struct parser *p)
 {
     (void)take(p, peek(p, 0) == '\\');

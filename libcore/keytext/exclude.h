@@ -32,8 +32,9 @@ struct keytext_start {
     struct bytes rest; /* what follows the root */
 };
 
-/* Returns whether `pattern` begins with the whole parts of `root` or the last of them, and continues
- * below. `root` is a prefix, or a path with a final slash. Empty parts and "." do not count. */
+/* Returns whether `pattern` begins with the whole parts of `root` or the last of them, and
+ * continues below. `root` is a prefix, or a path with a final slash. Empty parts and "." do not
+ * count. */
 bool keytext_repeats_root(struct bytes pattern, struct bytes root, struct keytext_start *out);
 
 #endif

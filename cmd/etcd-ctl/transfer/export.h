@@ -30,8 +30,8 @@ struct export_job {
 typedef int (*export_fn)(void *arg, struct bytes name, struct bytes value, struct errmsg *em);
 
 /* Calls `each` for the keys that are not excluded, and sets `revision` and `total` of `job->keys`.
- * It first calls exclude_check(), until that has succeeded. Returns an exit code; an error names the
- * key (cmd_export.c). */
+ * It first calls exclude_check(), until that has succeeded. Returns an exit code; an error names
+ * the key (cmd_export.c). */
 int export_pass(struct export_job *job, struct errmsg *em, export_fn each, void *arg);
 
 /* Keeps what is printed from a pipe until it is complete, since a filter there may drop the marker

@@ -40,7 +40,7 @@ static int next_line(void *arg, struct keytext_line *out, struct errmsg *em)
 static int read_first(struct reading *r, const struct alloc *alloc, enum keytext_dialect dialect,
                       struct bytes text)
 {
-    struct keytext_line line;
+    struct keytext_line line = {.had_cr = false};
     *r = (struct reading){.rest = text};
     buf_init(&r->scratch, alloc, (size_t)4 * MIB);
     const struct keytext_reader reader = {dialect,     bytes_str("p/"), MIB,
