@@ -108,7 +108,7 @@ static int find(struct input *in, uint8_t mark, size_t *offset, struct errmsg *e
     while (rc == 0) {
         size_t left = in->have.len - in->at - *offset;
         const uint8_t *from = left == 0 ? NULL : in->have.data + in->at + *offset;
-        const uint8_t *found = from == NULL ? NULL : memchr(from, mark, left);
+        const uint8_t *found = left == 0 ? NULL : memchr(from, mark, left);
         *offset += found == NULL ? left : (size_t)(found - from);
         if (found != NULL) return 1;
         if (in->ended) return 0;
