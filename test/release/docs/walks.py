@@ -212,7 +212,7 @@ def to_small_revisions(site):
     """Begins with a revision as release 0.4.0 has chosen it."""
     raised = ("$(date +%s)000000 --mark-compacted --initial-cluster $members "
               "--initial-cluster-token raised")
-    paste(site, restore_steps().replace("revision auto", f"revision {raised}")
+    paste(site, restore_steps().replace("--all", f"--all --bump-revision {raised}")
           + "etcd-ctl role add app\n"
           + "etcd-ctl put held yes --lease $(etcd-ctl lease grant 600 | cut -d' ' -f2)")
     expect(revision(site) > 10**15, True)
