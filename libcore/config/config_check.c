@@ -386,8 +386,8 @@ static int warn_deprecated(struct config *c)
     return rc;
 }
 
-/* The member's entry in --initial-cluster has to equal these URLs, so it is their default. An invalid
- * value is left to the start, which needs it only while the member has no data. */
+/* The member's entry in --initial-cluster has to equal these URLs, so it is their default. An
+ * invalid value is left to the start, which needs it only while the member has no data. */
 static int default_peer_urls(struct config *c)
 {
     struct config_cluster all;

@@ -191,8 +191,8 @@ enum { DELETION_MARGIN_SHARE = 6 };
  * twice as much. Deletions that follow each other would otherwise each get the same memory. */
 enum { RUN_COPIES = 3 };
 
-/* About half of a deletion's memory is the pages of its commit, and up to two thirds with long keys.
- * Only the smaller share is sure to be reused, and only the larger one bounds the file's growth. */
+/* About half of a deletion's memory is the pages of its commit, and up to two thirds with long
+ * keys. Only the smaller share is sure to be reused, and only the larger bounds the file. */
 bool node_admit_deletion_fits(const struct node_admit *a, uint64_t bytes)
 {
     const uint64_t limit = atomic_load(&a->cgroup_bytes);
