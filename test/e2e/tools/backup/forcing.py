@@ -113,7 +113,9 @@ def without_space_it_starts_unraised(folder):
         cluster = three(folder)
         cluster[0].data = f"{path}/data"
         survivor = left_alone(cluster.start())
-        Path(survivor.data, "member/ballast").unlink(missing_ok=True)
+        for reserve in ("member/ballast", "member/wal/*.tmp"):  # with these, it has the space
+            for file in Path(survivor.data).glob(reserve):
+                file.unlink()
         with contextlib.suppress(OSError), open(f"{path}/filler", "wb", buffering=0) as filler:
             while True:
                 filler.write(bytes(1 << 16))

@@ -71,6 +71,8 @@ def restore_in_one_run(cluster, path):
     """Returns what each installation has printed."""
     out = f"{cluster.folder}/out"
     stop(cluster)
+    for server in cluster.members:
+        server.known_id = None  # the new token changes it
     prepare(path, out, f"--initial-cluster={cluster.initial_cluster()}")
     return [run(*INSTALL, f"{out}/{server.name}", "--data-dir", server.data).stdout
             for server in cluster.members]
