@@ -2,7 +2,7 @@
 
 A watcher follows some writes that the rewrite then abandons. It is frozen until the new history has
 writes of its own: either fewer than were abandoned, or enough to pass the old revision. It must then
-end with an error, or come to have the cluster's keys. MISSES has the cells in which it cannot.
+report an error, or come to have the cluster's keys. MISSES has the cells in which it cannot.
 """
 import base64
 import itertools
@@ -198,14 +198,20 @@ class GoClientOfTheProxy(GoClient):
 
 
 class Watch(Watcher):
-    ending = "compacted|restored|went back"
+    """It reports a gap in a warning and continues, unless the revision is compacted."""
+    WARNING = "changes may have been missed"
+    ending = f"{Watcher.ending}|{WARNING}"
 
     def start(self, endpoints):
         return self.ctl(f"{BIN}/etcd-ctl", endpoints, "watch", "--prefix", PREFIX, self.start_at)
 
+    def error(self):
+        return super().error() or (self.WARNING in self.client.output() and self.WARNING)
 
-class WatchWithAResumeFile(Watch):
+
+class WatchWithAResumeFile(Watcher):
     """It is stopped and started again, instead of frozen."""
+    ending = "read the keys again and remove position"
 
     def start(self, endpoints):
         first = () if os.path.exists(f"{self.cluster.folder}/position") else (self.start_at,)
@@ -221,7 +227,7 @@ class WatchWithAResumeFile(Watch):
 
 
 class Mirror(Watcher):
-    ending = Watch.ending
+    ending = "--delete-extra"
 
     def start(self, endpoints):
         self.dest = member(self.cluster.folder, "dest")
@@ -267,7 +273,7 @@ MISSES = {(directories_copied_back, GoClientOfTheProxy, PASSED),
           *((way, watcher, time) for watcher in (GoClient, ApiServer)
             for way, time in ((a_restore_on_each_machine, PASSED), (directories_copied_back, BEHIND),
                               (directories_copied_back, PASSED)))}
-SHORT = {(an_undone_restore, Watch, BEHIND)}
+SHORT = {(an_undone_restore, WatchWithAResumeFile, BEHIND)}
 
 
 def write_past(cluster, old, topic):
