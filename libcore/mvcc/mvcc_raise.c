@@ -7,7 +7,7 @@ int mvcc_raise_rows(int64_t revision, mvcc_raise_put put, void *arg)
     ASSERT(revision > 1);
     uint8_t raw[REV_KEY_TOMB_BYTES];
     const struct bytes key = mvcc__rev_key(revision, 0, false, raw);
-    const int rc = put(arg, TABLE_KEY, key, BYTES_EMPTY);
+    const int rc = put(arg, TABLE_KEY, key, bytes_str(""));
     return rc < 0 ? rc : put(arg, TABLE_META, bytes_str("scheduledCompactRev"), key);
 }
 

@@ -161,7 +161,8 @@ static int apply_the_rest(struct survivor *v)
     const struct wal_contents *c = &v->files.contents;
     struct storage_applier a;
     int rc = storage_applier_open(&a, &store, &v->em);
-    for (const struct raft_entry *e = c->entries; rc == 0 && e < c->entries + c->entry_count; e++) {
+    for (size_t i = 0; rc == 0 && i < c->entry_count; i++) {
+        const struct raft_entry *e = &c->entries[i];
         const struct apply_entry next = {e->index, e->term, (int32_t)e->type, rcbuf_bytes(e->data)};
         if (e->index > v->state.consistent_index) rc = storage_applier_step(&a, &next, &v->em);
     }
@@ -177,7 +178,8 @@ static void note_what_it_holds(struct survivor *v)
     const struct sim *s = v->host.sim;
     const struct wal_contents *c = &v->files.contents;
     v->held = v->state.consistent_index;
-    for (const struct raft_entry *e = c->entries; e < c->entries + c->entry_count; e++) {
+    for (size_t i = 0; i < c->entry_count; i++) {
+        const struct raft_entry *e = &c->entries[i];
         if (e->index <= v->held) continue;
         v->holds_more = true;
         if (e->type != RAFT_ENTRY_NORMAL && e->index > c->hard_state.commit) return;

@@ -227,7 +227,7 @@ class WatchWithAResumeFile(Watcher):
 
 
 class Mirror(Watcher):
-    ending = "--delete-extra"
+    ending = f"{Watcher.ending}|but this is cluster|--delete-extra"
 
     def start(self, endpoints):
         self.dest = member(self.cluster.folder, "dest")
