@@ -8,6 +8,7 @@ Without a CHECK, it runs all but those of --except.
 Output is TAP, one line a check; what is wrong stands above it, one `file:line: text` each.
 """
 import argparse
+import graphlib
 import os
 import re
 import shutil
@@ -139,6 +140,25 @@ def check_layers(tree):
                 tree.say(path, number, f"{module} may not include {other}")
             elif other != module and name.endswith("_int.h"):
                 tree.say(path, number, f"{name} is private to {other}")
+
+
+def check_cycles(tree):
+    """The subdirectories of a program have an order. Its top level has what they share."""
+    edges = {}
+    for path in tree.files(["cmd"], (".c", ".h")):
+        here = os.path.dirname(path)
+        program = os.path.dirname(here)
+        for number, line in enumerate(open(path), 1):
+            found = re.match(r'\s*#\s*include\s+"\.\./([^"/]+)/', line)
+            if found and os.path.dirname(program) == os.path.join(tree.root, "cmd"):
+                there = os.path.join(program, found.group(1))
+                edges.setdefault(here, {}).setdefault(there, (path, number))
+    try:
+        graphlib.TopologicalSorter(edges).prepare()
+    except graphlib.CycleError as error:
+        cycle = error.args[1][::-1]
+        names = " -> ".join(map(os.path.basename, cycle))
+        tree.say(*edges[cycle[0]][cycle[1]], f"directories include each other: {names}")
 
 
 def check_purity(tree):
@@ -324,7 +344,8 @@ def check_text(tree):
                 tree.say(path, number, "tab")
 
 
-CHECKS = dict(layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
+CHECKS = dict(cycles=check_cycles,
+              layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
               format=check_format, errors=check_errors, exceptions=check_exceptions,
               reserved=check_reserved, text=check_text)
 
