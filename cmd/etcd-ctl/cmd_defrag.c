@@ -70,7 +70,8 @@ static int defragment(const struct roster *r, const struct roster_target *t,
 static int defragment_all(struct roster *r, int64_t min_free_percent, struct errmsg *em)
 {
     bool *done = arena_zero(&r->ctl->arena, r->count + 1);
-    int status = done == NULL ? cli_fail_rc(em, E_NOMEM) : CLI_OK;
+    int status = CLI_OK;
+    if (done == NULL) return cli_fail_rc(em, E_NOMEM);
     for (size_t i = 0; i < r->count && status == CLI_OK; i++) {
         done[i] = r->targets[i].settled;
         if (done[i]) status = defragment(r, &r->targets[i], min_free_percent, em);

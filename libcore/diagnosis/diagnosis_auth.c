@@ -55,7 +55,7 @@ static bool take_first(struct diagnosis *d, struct diagnosis__revisions *r)
     return differ;
 }
 
-/* Returns whether a member that has caught up is below the highest revision of the first reading. */
+/* Returns whether a member that has caught up is below the first reading's highest revision. */
 static bool take_second(struct diagnosis *d, struct diagnosis__revisions *r)
 {
     bool lower = false;

@@ -28,7 +28,7 @@ struct diagnosis_route {
     size_t address; /* that shows this; not set for DIAGNOSIS_UNSTARTED */
 };
 
-/* Returns true for the list of a gRPC proxy, which names proxies, without IDs, instead of members. */
+/* Returns true for the list of a gRPC proxy, which names only proxies, without IDs. */
 bool diagnosis_lists_proxies(const Etcdserverpb__MemberListResponse *list);
 
 /* Returns whether a response with these IDs comes from `m`, which is an entry of `list`. Any member

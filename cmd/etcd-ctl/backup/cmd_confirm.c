@@ -156,6 +156,12 @@ static int report(struct cli_out *out, const struct survey *s, const struct back
                   struct errmsg *em)
 {
     struct tally t = {.voters = s->has_members ? 0 : r->voters};
+    for (size_t i = 0; i < s->count; i++) {
+        if (!s->probes[i]->facts.proxy) continue;
+        return cli_fail(em, CLI_ERROR,
+                        "%s is a gRPC proxy, which hides the members; give their own endpoints",
+                        s->probes[i]->facts.endpoint);
+    }
     print_endpoints(out, s, r, &t);
     if (s->has_members) print_members(out, s, r, &t);
     const int status = conclude(s, r, &t, em);

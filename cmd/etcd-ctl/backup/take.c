@@ -61,7 +61,8 @@ static void examine(void *arg, struct probe *p, size_t index)
     p->facts.serves = false;
 }
 
-/* Those that serve first, and proxies last among them; then by fewer problems, followers, and more applied entries. */
+/* Those that serve first, and proxies last among them; then by fewer problems, followers, and
+ * more applied entries. */
 static int by_rank(const void *a, const void *b)
 {
     const Etcdserverpb__StatusResponse *x = (*(struct probe *const *)a)->facts.status;

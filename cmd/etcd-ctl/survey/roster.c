@@ -72,7 +72,8 @@ static void try_link(void *arg)
     l->rpc.rc = client_connect(l->rpc.client, l->wait_ns, &st);
     l->rpc.code = st.code;
     if (l->rpc.rc < 0) (void)ctl_fail(l->ctl, l->rpc.rc, &st, &l->why);
-    l->state = l->rpc.rc < 0 ? UNCONNECTED : identify(l);
+    l->state = l->rpc.rc == E_DEADLINE_EXCEEDED ? UNCONNECTED : FAILED;
+    if (l->rpc.rc == 0) l->state = identify(l);
 }
 
 /* Tries those of the first `count` addresses that are in `state`, all at once, each for up to

@@ -40,8 +40,9 @@ int roster_open(struct roster *r, struct ctl *ctl, struct cli_call *call, const 
  * standard error, and settles all targets. */
 void roster_await(struct roster *r);
 
-/* Gives the client of a settled target in `rpc->client`; once for each target. Returns an exit code,
- * as ctl_dial() does, and CLI_ERROR with `rpc->rc` for a member that was not reached. Any thread. */
+/* Gives the client of a settled target in `rpc->client`; once for each target. Returns an exit
+ * code, as ctl_dial() does, and CLI_ERROR with `rpc->rc` for a member that was not reached.
+ * Any thread. */
 int roster_connect(const struct roster *r, const struct roster_target *t, struct ctl_rpc *rpc,
                    struct errmsg *em);
 

@@ -97,11 +97,24 @@ static bool is_running(struct probe *p)
     return status != NULL || rpc.rc == E_USER_EMPTY;
 }
 
+static void fetch_members(struct probe *p)
+{
+    struct errmsg ignored = {""};
+    const Etcdserverpb__MemberListResponse *list =
+        ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);
+    /* A member that has stopped while it joined lists nobody, not even itself. */
+    if (list == NULL || list->n_members == 0) return;
+    if (diagnosis_lists_proxies(list)) {
+        p->facts.proxy = p->facts.id == 0;
+    } else {
+        p->facts.members = list;
+    }
+}
+
 static void query(void *arg, struct probe *p, size_t index)
 {
     const struct survey *s = arg;
     struct bytes endpoint = bytes_str(p->facts.endpoint);
-    struct errmsg ignored = {""};
     const struct cli_words words = {&endpoint, 1};
     if (p->client == NULL &&
         ctl_dial(p->ctl, &words, &p->client, &p->facts.why, &p->facts.rc) != CLI_OK) {
@@ -115,12 +128,7 @@ static void query(void *arg, struct probe *p, size_t index)
                           strcmp(p->ctl->login.user, "root") == 0;
     probe_update_status(p);
     if (p->facts.status == NULL || p->facts.status->islearner) return;
-    p->facts.members = ctl_members(p->ctl, PROBE_RPC(p), true, &ignored);
-    /* A member that has stopped while it joined lists nobody, not even itself. */
-    if (p->facts.members != NULL && p->facts.members->n_members == 0) p->facts.members = NULL;
-    if (p->facts.members == NULL || !diagnosis_lists_proxies(p->facts.members)) return;
-    p->facts.members = NULL;
-    p->facts.proxy = p->facts.id == 0;
+    fetch_members(p);
 }
 
 static void forget_responses(struct probe *p)
