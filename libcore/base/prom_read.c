@@ -1,4 +1,5 @@
-/* Finds samples in Prometheus's text format, by one pass over its lines for each series. */
+/* Finds samples in Prometheus's text format. Searching for the name is much faster than reading
+ * each line, which counts because callers look up each pair of members. */
 #include "base/prom_read.h"
 
 #include <math.h>
@@ -27,10 +28,12 @@ bool prom_next(struct bytes text, const char *name, size_t *at, struct prom_samp
 {
     size_t name_len = strlen(name);
     while (*at < text.len) {
-        const char *line = (const char *)text.data + *at;
+        const char *start = (const char *)text.data + *at;
+        const char *line = strstr(start, name);
+        if (line == NULL) break;
         size_t len = strcspn(line, "\n");
-        *at += len + 1;
-        if (strncmp(line, name, name_len) != 0) continue;
+        *at += (size_t)(line - start) + len + 1;
+        if (line != start && line[-1] != '\n') continue;
         const char *rest = line + name_len;
         const char *brace = *rest == '{' ? last_brace(line, len) : NULL;
         if (brace == NULL && *rest != ' ') continue;

@@ -9,7 +9,7 @@
 #include "base/prom_read.h"
 
 static const char TEXT[] = "HTTP/1.0 200 OK\r\n\r\n# HELP a 9\n"
-                           "a{k=\"x}\"} 1\na{k=\"y\"} 2\na_total 4\na{k=\"z\" 8\n"
+                           "a{k=\"x}\"} 1\na{k=\"y\"} 2\na_total 4\nba 32\na{k=\"z\" 8\n"
                            "a NaN\na +Inf\na -1e300\n"
                            "h{le=\"1\"} 10\nh{le=\"3\"} 20\nh{le=\"+Inf\"} 30\na 16";
 
