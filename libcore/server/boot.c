@@ -76,6 +76,14 @@ static int open_files(struct server *s, struct start *st, struct errmsg *em)
     return 0;
 }
 
+static int open_and_force(struct server *s, struct start *st, struct errmsg *em)
+{
+    int rc = open_files(s, st, em);
+    if (rc < 0 && !st->wal_exists) server__undo(s, &st->undo);
+    if (rc == 0) rc = server__boot_force(s, st, em);
+    return rc > 0 ? open_files(s, st, em) : rc;
+}
+
 static int boot(struct server *s, struct start *st, struct errmsg *em)
 {
     int rc = server__boot_await_locks(s, em);
@@ -85,10 +93,7 @@ static int boot(struct server *s, struct start *st, struct errmsg *em)
     if (rc == 0 && st->wal_exists) server__boot_warn_of_backup(s);
     if (rc == 0 && st->wal_exists) rc = server__convert(s, em);
     if (rc < 0) return rc;
-    rc = open_files(s, st, em);
-    if (rc < 0 && !st->wal_exists) server__undo(s, &st->undo);
-    if (rc == 0) rc = server__boot_force(s, st, em);
-    if (rc > 0) rc = open_files(s, st, em);
+    rc = open_and_force(s, st, em);
     if (rc < 0) return rc;
     rc = server__boot_defragment(s, em);
     if (rc == 0) rc = server__store_lock(s, em);

@@ -246,6 +246,15 @@ static int find_removals(struct forcing *f, struct errmsg *em)
     return rc < 0 ? rc : 0;
 }
 
+static int remove_others(struct forcing *f, const struct storage_force_opts *o, bool is_planned,
+                         struct errmsg *em)
+{
+    int rc = is_planned ? 0 : plan(f, o, em);
+    if (rc == 0) rc = write_removals(f, em);
+    if (rc == 0) adopt(f);
+    return rc;
+}
+
 /* A plan is continued only on the log for which it was made. */
 int storage_force(struct storage_start *st, const struct storage_state *state,
                   const struct storage_force_opts *o, struct errmsg *em)
@@ -260,11 +269,7 @@ int storage_force(struct storage_start *st, const struct storage_state *state,
     const bool continues = rc == 0 && planned.index == f.restored.hard_state.commit;
     const bool goes_on = o->forced || continues;
     if (rc == E_CONFIG && !goes_on) rc = 0;
-    if (goes_on && f.removed > 0) {
-        if (!continues) rc = plan(&f, o, em);
-        if (rc == 0) rc = write_removals(&f, em);
-        if (rc == 0) adopt(&f);
-    }
+    if (goes_on && f.removed > 0) rc = remove_others(&f, o, continues, em);
     if (f.entries != NULL)
         raft_entries_free(st->storage.opts->alloc, f.entries, f.restored.entry_count);
     return rc < 0 ? rc : goes_on;

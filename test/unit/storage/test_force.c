@@ -1,4 +1,4 @@
-/* The check for a forgotten --force-new-cluster. The simulator covers the rest of a forced start. */
+/* When a forced start is refused, and when it plans to raise the revision. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,6 +10,7 @@
 #include "pb/raftpb.h"
 #include "simdisk.h"
 #include "storage/force.h"
+#include "storage/raise.h"
 #include "test_heap.h"
 
 enum { THIRD = 2, ADDED = 3 };
@@ -162,12 +163,65 @@ static void without_a_record_an_addition_in_the_wal_counts_too(void **state)
     rcbuf_unref(e.data);
 }
 
+static int64_t choose(void *arg, int64_t highest)
+{
+    return highest + 1;
+}
+
+/* The log has a committed removal of the third founder, an uncommitted `next`, and a write. */
+static bool raises_after(struct pb_conf_change next, bool with_write)
+{
+    struct raft_entry log[] = {
+        change(2, (struct pb_conf_change){.type = PB_REMOVE_NODE, .node_id = THIRD}),
+        change(2, next),
+        {.term = 2, .index = 3, .data = rcbuf_copy(&heap.alloc, bytes_str("put"))}};
+    const struct raft_hard_state hard_state = {.term = 2, .commit = 1};
+    const struct storage_state state = {.members = members};
+    const struct storage_force_opts o = {.forced = true, .revision = 1, .choose = choose};
+    struct storage_start st = {.storage = storage};
+    struct storage_raise planned;
+    struct errmsg em = {""};
+    struct simdisk *own = simdisk_new();
+    log[1].index = 2;
+    opts =
+        (struct wal_opts){.disk = simdisk_face(own), .alloc = &heap.alloc, .segment_bytes = 8192};
+    const struct snap_opts snap = storage_snap_opts(&storage);
+    assert_int_equal(datadir_prepare(&dir, &snap, &em), 0);
+    assert_int_equal(storage_create_wal(&st, own_id, cluster_id, &em), 0);
+    assert_int_equal(wal_save(st.wal, &hard_state, log, 2 + with_write, &em), 0);
+    assert_int_equal(wal_close(st.wal, &em), 0);
+    st.wal = NULL;
+    assert_int_equal(storage_survey(&st, 0, &em), 0);
+    assert_int_equal(storage_open_wal(&st, 0, &em), 0);
+    assert_int_equal(storage_force(&st, &state, &o, &em), 1);
+    assert_int_equal(storage_raise_read(&storage, &planned, &em), 0);
+    wal_abandon(st.wal);
+    storage_start_deinit(&st);
+    simdisk_free(own);
+    for (size_t i = 0; i < sizeof log / sizeof *log; i++)
+        rcbuf_unref(log[i].data);
+    return planned.index != 0;
+}
+
+static void a_pair_keeps_its_revision_unless_it_may_lack_writes(void **state)
+{
+    const struct pb_conf_change learner = {.type = PB_ADD_LEARNER_NODE, .node_id = ADDED};
+    const struct pb_conf_change voter = {.type = PB_ADD_NODE, .node_id = ADDED};
+    assert_false(raises_after(learner, false));
+    assert_true(raises_after(learner, true));
+    assert_true(raises_after(voter, false));
+    membership_unref(members);
+    members = NULL;
+    test_heap_check_empty(&heap);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(only_two_other_voters_refuse_a_repeated_force),
+        CASE(a_pair_keeps_its_revision_unless_it_may_lack_writes),
         CASE(only_the_last_start_counts),
         CASE(an_interrupted_forced_start_can_be_repeated),
         CASE(without_a_record_the_stored_members_must_be_the_founders),

@@ -1,4 +1,4 @@
-"""The revision that a forced start raises: its joiners, its replay, and what keeps it from rising."""
+"""The revision that a forced start raises: its joiners, its replay, and when it stays."""
 import contextlib
 import json
 import os
@@ -56,7 +56,8 @@ def a_replay_crosses_the_raised_revision(folder):
         keys, _ = restored(folder, snapshot, *source[1:])
         expect(keys, {"branch": "right", "compared": "v", "kept": "1"})
         expect(pairs(run("etcd-utl", "export", f"{folder}/restored").stdout), served)
-    expect(restored(folder, *source, f"--to-revision={served[-1]['mod_revision']}")[0], {"kept": "1"})
+    before = served[-1]["mod_revision"]
+    expect(restored(folder, *source, f"--to-revision={before}")[0], {"kept": "1"})
     refused(1, "--force-new-cluster has skipped it", "etcd-utl", "snapshot", "restore", *source,
             "--to-revision=1000", f"--data-dir={folder}/none")
 

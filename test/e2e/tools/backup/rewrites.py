@@ -1,8 +1,8 @@
 """Every way to rewrite a cluster's history, against every kind of watcher.
 
 A watcher follows some writes that the rewrite then abandons. It is frozen until the new history has
-writes of its own: either fewer than were abandoned, or enough to pass the old revision. It must then
-report an error, or come to have the cluster's keys. MISSES has the cells in which it cannot.
+writes of its own: either fewer than were abandoned, or enough to pass the old revision. It must
+then report an error, or come to have the cluster's keys. MISSES has the cells in which it does not.
 """
 import base64
 import itertools
@@ -24,6 +24,7 @@ from ports import free_port
 from tool_runs import member, run, values
 
 PREFIX = "/registry/configmaps/default/"
+CACHED_LIST = "/api/v1/namespaces/default/configmaps?resourceVersion=0"
 LOST_WRITES, WRITES_MAX = 20, 1000
 UPSTREAMS_BUMP = ("--bump-revision=1000000000", "--mark-compacted")
 
@@ -248,7 +249,7 @@ class ApiServer(Watcher):
 
     def keys(self):
         try:
-            listed = self.client.send("GET", "/api/v1/namespaces/default/configmaps?resourceVersion=0")
+            listed = self.client.send("GET", CACHED_LIST)
         except (OSError, Refusal):  # while it fills its cache again
             self.client.local.connection = None
             return set()
@@ -270,9 +271,8 @@ BEHIND, PASSED = "before the old revision", "past the old revision"
 # A member sees only a start revision, which a watch of its own history could have too.
 # doc/reference/known-problems.md has these cells.
 MISSES = {(directories_copied_back, GoClientOfTheProxy, PASSED),
-          *((way, watcher, time) for watcher in (GoClient, ApiServer)
-            for way, time in ((a_restore_on_each_machine, PASSED), (directories_copied_back, BEHIND),
-                              (directories_copied_back, PASSED)))}
+          *itertools.product([a_restore_on_each_machine], [GoClient, ApiServer], [PASSED]),
+          *itertools.product([directories_copied_back], [GoClient, ApiServer], [BEHIND, PASSED])}
 SHORT = {(an_undone_restore, WatchWithAResumeFile, BEHIND)}
 
 
@@ -304,7 +304,7 @@ def rewrite_under(folder, way, kind, time):
     cluster.leader()
     watcher = kind(cluster)
     old = max(write(cluster, f"lost-{number}") for number in range(LOST_WRITES))
-    until(lambda: len(watcher.keys()) == 1 + LOST_WRITES, "the watcher has the writes", pause_s=0.05)
+    until(lambda: len(watcher.keys()) == 1 + LOST_WRITES, "the lost writes", pause_s=0.05)
     watcher.freeze()
     next(steps, None)
     cluster.start()
@@ -343,7 +343,7 @@ def a_watch_that_resumes_at_a_forced_member_is_canceled(folder):
     next(steps, None)
     write_past(cluster.start(), old, "new")
     watch = Background(folder, cluster.ctl_command("watch", "--prefix", PREFIX, f"--rev={old + 1}"))
-    until(lambda: watch.child.poll() is not None or PREFIX in watch.output(), "an error or an event")
+    until(lambda: watch.child.poll() is not None or PREFIX in watch.output(), "a response")
     judge(Watcher.ending in watch.output(), True, watch.output())
 
 
