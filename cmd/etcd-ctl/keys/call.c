@@ -1,6 +1,7 @@
 /* Requests and messages that several commands on keys use; see call.h. */
 #include "call.h"
 
+#include "pb/compare.h"
 #include "pb/pack.h"
 #include "plan/rules.h"
 
@@ -85,6 +86,16 @@ int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em)
     return r == NULL ? CLI_ERROR : print_result(ctl, r, em);
 }
 
+int key_replace(struct ctl *ctl, const struct pb_kv *old, struct bytes value, struct errmsg *em)
+{
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    struct key_write w = {{pb_modified_at(old->key, old->mod_revision)}, 1, .put = &put};
+    put.key = pb_binary(old->key);
+    put.value = pb_binary(value);
+    put.ignore_lease = old->lease != 0;
+    return key_write_if(ctl, &w, em);
+}
+
 int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *out,
              struct errmsg *em)
 {
@@ -93,7 +104,8 @@ int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *
     request.key = pb_binary(key);
     request.revision = revision;
     const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
-    *out = r != NULL && r->n_kvs > 0 ? key_pair(r->kvs[0]) : (struct pb_kv){.key = key};
+    *out = r != NULL && r->n_kvs > 0 ? key_pair(r->kvs[0]) : (struct pb_kv){.lease = 0};
+    out->key = key;
     return rpc.rc;
 }
 

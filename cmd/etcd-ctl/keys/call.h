@@ -43,8 +43,13 @@ struct key_write {
  * caller supplies the message. */
 int key_write_if(struct ctl *ctl, struct key_write *w, struct errmsg *em);
 
-/* Gives the key as it was at `revision` (0: is now), until the next transient call; that of an
- * absent one has no revisions. Returns 0 or the error of the call. */
+/* Puts `value` if the key is still as `old`, which key_read() has given, and keeps its lease.
+ * Otherwise as key_write_if(). */
+int key_replace(struct ctl *ctl, const struct pb_kv *old, struct bytes value, struct errmsg *em);
+
+/* Gives the key as it was at `revision` (0: is now), with `key` itself and a value that lasts
+ * until the next transient call. An absent key has no revisions.
+ * Returns 0 or the error of the call. */
 int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *out,
              struct errmsg *em);
 

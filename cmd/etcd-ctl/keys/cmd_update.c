@@ -13,8 +13,6 @@
 #include "os/seed.h"
 #include "os/signal.h"
 #include "os/thread.h"
-#include "pb/compare.h"
-#include "pb/pack.h"
 
 enum { PAUSE_MS = 8, PAUSE_MS_MAX = 1000, TRIES_MAX = 10 * 1000 };
 
@@ -73,8 +71,6 @@ static int filter(struct update *u, struct bytes value, struct errmsg *em)
 
 static int store(struct update *u, const struct pb_kv *old, struct errmsg *em)
 {
-    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
-    struct key_write w = {{pb_modified_at(u->key, old->mod_revision)}, 1, .put = &put};
     struct bytes value = buf_bytes(&u->output);
     const bool was_empty = old->mod_revision > 0 && old->value.len == 0;
     while (u->v->trim && value.len > 0 && value.data[value.len - 1] == '\n')
@@ -82,10 +78,7 @@ static int store(struct update *u, const struct pb_kv *old, struct errmsg *em)
     if (value.len == 0 && !was_empty && !u->v->allow_empty)
         return cli_fail(em, CLI_ERROR,
                         "the command printed nothing; to store an empty value, add --allow-empty");
-    put.key = pb_binary(u->key);
-    put.value = pb_binary(value);
-    put.ignore_lease = old->lease != 0;
-    int status = key_write_if(u->ctl, &w, em);
+    const int status = key_replace(u->ctl, old, value, em);
     u->conflict = status == CLI_CONDITION_FALSE;
     return status;
 }
