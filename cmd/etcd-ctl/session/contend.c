@@ -4,9 +4,13 @@
  * whereas here the waiter keeps its place in the queue and continues on another member. */
 #include "contend.h"
 
+#include <sys/ioctl.h>
+#include <unistd.h>
+
 #include "../following.h"
 #include "../keys/call.h"
 #include "base/text.h"
+#include "os/file_util.h"
 #include "os/seed.h"
 #include "pb/pack.h"
 
@@ -81,7 +85,27 @@ struct place {
     int64_t revision;
     struct bytes predecessor; /* may be unknown; valid until the next call */
     struct lock_search search;
+    struct errmsg announced; /* the last predecessor that a person was told of, in quotes */
 };
+
+/* A terminal without a size belongs to a program. Such programs, upstream's tests among them, take
+ * the first line for the sign that the lock is held. */
+static bool has_audience(const struct ctl *ctl)
+{
+    struct winsize size = {0};
+    return !ctl->err.json_messages && ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 &&
+           size.ws_col > 0;
+}
+
+/* Any older key below the lock's name blocks it, also one that was never meant as a lock. */
+static void announce(const struct ctl *ctl, const struct contender *c, struct place *p)
+{
+    if (p->predecessor.len == 0 || c->only_tries || c->proposal != NULL) return;
+    const struct errmsg key = ctl_quoted(p->predecessor);
+    if (!has_audience(ctl) || strcmp(key.text, p->announced.text) == 0) return;
+    p->announced = key;
+    (void)file_printf(STDERR_FILENO, "waiting until the key %s is deleted\n", key.text);
+}
 
 /* Sends the txn that the state calls for, and updates the place. Returns an exit code. */
 static int advance(struct ctl *ctl, struct contender *c, struct place *p, struct errmsg *em)
@@ -110,6 +134,7 @@ static int await_turn(struct session *s, struct contender *c, struct errmsg *em)
     int status = CLI_OK;
     lock_search_init(&p.search, s->ctl->arena.alloc);
     while (status == CLI_OK && p.state != LOCK_OWNED && p.state != LOCK_EXPIRED) {
+        announce(s->ctl, c, &p);
         if (p.state == LOCK_WAITING && c->only_tries) {
             status = cli_fail(em, CLI_CONDITION_FALSE, "\"%s\" is held (--try)", cli_text(c->name));
         } else if (p.predecessor.len > 0 && !await_deletion(s->ctl, c, p.predecessor, p.revision)) {
