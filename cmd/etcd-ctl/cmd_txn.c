@@ -32,12 +32,11 @@ static void prompt(struct ctl *ctl, const struct cli_call *call, enum cli_txn_pa
     (void)cli_out_flush(&ctl->out);
 }
 
-/* After a bad flag in a request line: how that request is written. */
+/* After a bad flag in a request line: where to read how that request is written. */
 static void show_usage_of(struct ctl *ctl, const struct cli_call *call, const char *name)
 {
     const struct cli_program *p = call->program;
-    cli_usage(p, NULL, cli_command_find(p->root, bytes_str(name)), &ctl->err);
-    cli_put(&ctl->err, "\n");
+    cli_hint(p, NULL, cli_command_find(p->root, bytes_str(name)), &ctl->err);
 }
 
 /* Fails because the input ended after line `t->line`. */

@@ -10,6 +10,11 @@
 #include "os/heap.h"
 #include "settings/context.h"
 
+static const struct cli_synonym SYNONYMS[] = {{"rm", "del"},          {"delete", "del"},
+                                              {"list", "ls"},         {"list", "member list"},
+                                              {"list", "lease list"}, {"status", "endpoint status"},
+                                              {"status", "doctor"}};
+
 /* The name the user knows: the link's, when called by it. */
 static const char *name_of(const char *path)
 {
@@ -31,6 +36,8 @@ int main(int argc, char **argv)
     cli_out_init(&ctl.err, &os_heap, STDERR_FILENO);
     struct cli_program program = {.name = name_of(argc > 0 ? argv[0] : NULL),
                                   .root = ctl_root(),
+                                  .synonyms = SYNONYMS,
+                                  .synonym_count = sizeof SYNONYMS / sizeof *SYNONYMS,
                                   .groups = ctl_groups,
                                   .group_count = CTL_GROUPS,
                                   .rows = ctl_global_rows,

@@ -145,6 +145,13 @@ static bool is_suggested(const struct cli_command *c, struct bytes word)
            (strlen(c->name) > SHORT_NAME_BYTES || distance(word, c->name) <= 1);
 }
 
+static void suggest(struct cli_out *to, const char *command, bool *any)
+{
+    if (!*any) cli_put(to, "\nDid you mean this?\n");
+    *any = true;
+    cli_printf(to, "\t%s\n", command);
+}
+
 static void say_unknown(const struct cli_program *p, struct bytes word)
 {
     struct cli_out *to = p->err;
@@ -152,12 +159,14 @@ static void say_unknown(const struct cli_program *p, struct bytes word)
     cli_put(to, "Error: unknown command ");
     cli_put_quoted(to, word);
     cli_printf(to, " for \"%s\"\n", p->name);
-    for (size_t i = 0; i < p->root->sub_count; i++) {
+    for (size_t i = 0; i < p->synonym_count; i++) {
+        const struct cli_synonym *s = &p->synonyms[i];
+        if (bytes_eq(word, bytes_str(s->word))) suggest(to, s->command, &any);
+    }
+    const bool is_synonym = any;
+    for (size_t i = 0; i < p->root->sub_count && !is_synonym; i++) {
         const struct cli_command *c = &p->root->subs[i];
-        if (!is_suggested(c, word)) continue;
-        if (!any) cli_put(to, "\nDid you mean this?\n");
-        any = true;
-        cli_printf(to, "\t%s\n", c->name);
+        if (is_suggested(c, word)) suggest(to, c->name, &any);
     }
     if (any) cli_put(to, "\n");
 }
@@ -185,7 +194,8 @@ static int unknown_subcommand(const struct cli_program *p, const struct cli_comm
         const struct cli_command *c = &group->subs[i];
         if (!c->hidden && (!any || close_to(word, c->name))) cli_printf(to, "\t%s\n", c->name);
     }
-    cli_printf(to, "\nRun '%s %s --help' for usage.\n", p->name, group->name);
+    cli_put(to, "\n");
+    cli_hint(p, NULL, group, to);
     return CLI_ERROR;
 }
 
@@ -193,7 +203,7 @@ static int unknown_command(const struct cli_program *p, struct bytes word)
 {
     if (note_unknown(p, word)) return CLI_ERROR;
     say_unknown(p, word);
-    cli_printf(p->err, "Run '%s --help' for usage.\n", p->name);
+    cli_hint(p, NULL, p->root, p->err);
     if (p->says_twice) say_unknown(p, word);
     return CLI_ERROR;
 }
@@ -236,6 +246,7 @@ static int end_with(const struct cli_call *call, int status, const struct errmsg
     errmsg_set(p->failure, "%s", em->text);
     if (p->quiet) return status;
     put_error(p->err, em->text);
+    if (call->has_bad_flag) cli_hint(p, call->group, call->command, p->err);
     if (call->show_usage) {
         cli_usage(p, call->group, call->command, p->err);
         cli_put(p->err, "\n");
@@ -251,7 +262,7 @@ static int run_call(struct cli_call *call, struct errmsg *em)
     if (!c->raw) {
         int rc = cli_flags_parse(&call->flags, &call->args, em);
         if (rc == E_NOMEM) return cli_fail_rc(em, rc);
-        call->show_usage = rc < 0;
+        call->has_bad_flag = rc < 0;
         if (rc < 0) return CLI_ERROR;
     }
     if (!call->help && c->run == NULL && call->args.count > 0) {

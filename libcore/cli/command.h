@@ -38,9 +38,16 @@ struct cli_command {
     void (*complete)(void *arg, struct cli_call *call, struct bytes word);
 };
 
+/* A word that other tools use, and a command that does its job here. */
+struct cli_synonym {
+    const char *word, *command;
+};
+
 struct cli_program {
     const char *name;               /* as the user called it */
     const struct cli_command *root; /* its subs are the commands, in the order of suggestions */
+    const struct cli_synonym *synonyms; /* suggested in place of similar names */
+    size_t synonym_count;
     const char *const *groups;      /* headings of help, one a group; the order of help */
     size_t group_count;
     const struct cli_flag *rows; /* flags of every command */
@@ -77,6 +84,7 @@ struct cli_call {
     const void *group_values; /* of the group's rows */
     bool help;                /* --help was given */
     bool show_usage;          /* set by a command that fails: its usage helps */
+    bool has_bad_flag;        /* a hint follows the error */
     struct cli_words args;
     const char *typed; /* in a completion, what goes before each candidate: "--prefix=" or "" */
 };
@@ -104,6 +112,9 @@ void cli_help(const struct cli_program *p, const struct cli_command *group,
               const struct cli_command *command, struct cli_out *to);
 void cli_usage(const struct cli_program *p, const struct cli_command *group,
                const struct cli_command *command, struct cli_out *to);
+/* One line that names the help of `command`. */
+void cli_hint(const struct cli_program *p, const struct cli_command *group,
+              const struct cli_command *command, struct cli_out *to);
 /* The flags of every command. */
 void cli_options(const struct cli_program *p, struct cli_out *to);
 /* The manual page, as scdoc source. */

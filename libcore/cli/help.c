@@ -211,6 +211,14 @@ void cli_help(const struct cli_program *p, const struct cli_command *group,
         cli_printf(to, "Use \"%s options\" for a list of global flags.\n", p->name);
 }
 
+void cli_hint(const struct cli_program *p, const struct cli_command *group,
+              const struct cli_command *command, struct cli_out *to)
+{
+    cli_put(to, "Run '");
+    put_name(p, group, command, to);
+    cli_put(to, " --help' for usage.\n");
+}
+
 void cli_options(const struct cli_program *p, struct cli_out *to)
 {
     cli_put(to, "The following options can be passed to any command:\n");

@@ -150,7 +150,7 @@ static void unknown_flags_hide_the_command(void **state)
     assert_non_null(strstr((const char *)k->err.buf.data, "unknown command \"a\""));
     buf_reset(&k->err.buf);
     assert_int_equal(run(k, "--nope get"), 1);
-    assert_non_null(strstr((const char *)k->err.buf.data, "Error: unknown flag: --nope\nUsage:\n"));
+    assert_non_null(strstr((const char *)k->err.buf.data, "Error: unknown flag: --nope\nRun "));
     kit_free(k);
 }
 
@@ -167,11 +167,10 @@ static const char GET_USAGE[] = "Usage:\n"
                                 "  -h, --help           help for get\n"
                                 "      --order string   which way (default \"up\")\n";
 
-static void flag_errors_come_with_the_usage(void **state)
+static void flag_errors_come_with_one_hint(void **state)
 {
-    char err[1024];
-    snprintf(err, sizeof err, "Error: unknown flag: --nope\n%s\n", GET_USAGE);
-    expect_run("get a --nope", 1, "", err);
+    expect_run("get a --nope", 1, "",
+               "Error: unknown flag: --nope\nRun 'tool get --help' for usage.\n");
 }
 
 static void help_has_many_forms(void **state)
@@ -326,7 +325,7 @@ int main(void)
         cmocka_unit_test(unknown_commands_get_suggestions),
         cmocka_unit_test(unknown_flags_hide_the_command),
         cmocka_unit_test(failures_are_told_and_have_their_exit_code),
-        cmocka_unit_test(flag_errors_come_with_the_usage),
+        cmocka_unit_test(flag_errors_come_with_one_hint),
         cmocka_unit_test(help_has_many_forms),
         cmocka_unit_test(no_command_is_a_question_for_help),
         cmocka_unit_test(groups_help_without_a_subcommand_and_refuse_an_unknown_one),

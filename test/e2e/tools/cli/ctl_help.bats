@@ -28,12 +28,20 @@ load ../../../lib/helper
     assert_line --index 0 "etcd-ctl version: 3.7.1"
 }
 
-@test "flags: usage goes to stderr with the error, exit 1" {
+@test "flags: one hint goes to stderr with the error, exit 1" {
     run --separate-stderr "$BIN/etcd-ctl" get a --limit=x
     assert_failure 1
     assert_output ""
     assert_equal "${stderr_lines[0]}" 'Error: invalid argument "x" for "--limit" flag: strconv.ParseInt: parsing "x": invalid syntax'
-    assert_equal "${stderr_lines[1]}" "Usage:"
+    assert_equal "${stderr_lines[*]:1}" "Run 'etcd-ctl get --help' for usage."
+}
+
+@test "commands: the words of other tools get a suggestion" {
+    local pair
+    for pair in rm=del delete=del list=ls 'status=endpoint status'; do
+        run -1 "$BIN/etcd-ctl" "${pair%=*}" /key
+        assert_line --index 2 $'\t'"${pair#*=}"
+    done
 }
 
 @test "flags: a bool takes no next word" {
