@@ -193,7 +193,7 @@ static const struct cli_command COMMANDS[] = {
      .values_bytes = sizeof(struct offline_get_values),
      .run = run_get},
     {.name = "export",
-     .usage = "[options] <file>",
+     .usage = "[options] <file> [prefix]",
      .brief = "Print all keys as JSON lines",
      .details = "Print all keys as JSON lines.\n\n"
                 "Examples:\n"

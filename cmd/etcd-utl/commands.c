@@ -123,7 +123,7 @@ static const char EXPORT_DETAILS[] =
     "Print all keys as JSON lines, after a line with the revision and the number of keys.\n\n"
     "Data that is not UTF-8 is base64-encoded in key_b64 and value_b64.\n\n"
     "Examples:\n"
-    "  etcd-utl export backup.db | etcd-ctl import";
+    "  etcd-utl export backup.db /app/ | etcd-ctl import";
 
 static const char DIFF_DETAILS[] =
     "Compare the keys of two stores, snapshots or data directories.\n\n"
@@ -131,7 +131,8 @@ static const char DIFF_DETAILS[] =
     "first, and `! key` for one that differs. With -w json, prints both versions. The exit status "
     "is 0 if they are equal, 1 if they differ and 2 on an error.\n\n"
     "Examples:\n"
-    "  etcd-utl diff monday.db tuesday.db";
+    "  etcd-utl diff monday.db tuesday.db\n"
+    "  etcd-utl diff monday.db tuesday.db --prefix /app/ -p";
 
 static const char DU_DETAILS[] =
     "Show the space that the keys of a store, a snapshot or a data directory take, by prefix, "
@@ -273,7 +274,7 @@ static const struct cli_command COMMANDS[] = {
      .values_bytes = sizeof(struct offline_get_values),
      .run = utl_get},
     {.name = "export",
-     .usage = "[options] <file>",
+     .usage = "[options] <file> [prefix]",
      .brief = "Print all keys as JSON lines",
      .details = EXPORT_DETAILS,
      .group = FILES,

@@ -31,6 +31,7 @@ struct plan_rules {
     struct bytes prefix;          /* of the destination */
     struct keytext_filter filter; /* names that are neither written nor deleted */
     struct bytes own_lock;        /* the key of the lock under which the command runs, or empty */
+    bool is_one_key;              /* the prefix is the only key that is compared */
     bool holds;                   /* nothing is written before plan_check() */
     bool compares;                /* only differences are written */
     bool deletes;                 /* stored keys that the source lacks are deleted */

@@ -531,11 +531,14 @@ int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em)
     struct offline_keys *k = NULL;
     enum cli_format format = CLI_SIMPLE;
     offline_use_data_dir(t, call, &v->source);
-    if (call->args.count != 1) return cli_fail(em, CLI_BAD_ARGS, "export needs one file");
+    const size_t count = call->args.count;
+    if (count != 1 && (count != 2 || v->prefix.len > 0))
+        return cli_fail(em, CLI_BAD_ARGS, "export needs one file, and at most one prefix");
+    const struct bytes prefix = count == 2 ? call->args.items[1] : v->prefix;
     int status = offline_format(t, LINE_FORMATS, &format, em);
     if (status == CLI_OK) status = open_db(t, call->args.items[0], &v->source, &db, em);
     if (status != CLI_OK) return status;
-    int rc = open_prefix(t, db, v->prefix, v->revision, &k, em);
+    int rc = open_prefix(t, db, prefix, v->revision, &k, em);
     if (rc == 0 && !v->null) {
         struct json_writer w = cli_json_begin(t->out);
         json_put_int(&w, "revision", offline_keys_revision(k));
@@ -589,9 +592,10 @@ int offline_run_diff(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct offline_tool *t = arg;
     const struct offline_diff_values *v = call->values;
-    struct offline_diff_out d = {.out = t->out, .null = v->null};
+    struct offline_diff_out d = {.out = t->out, .null = v->null, .patch = v->patch, .em = em};
     if (call->args.count != 2) return cli_fail(em, CLI_BAD_ARGS, "diff needs two files");
     int status = offline_format(t, LINE_FORMATS, &d.format, em);
+    if (status == CLI_OK) status = offline_check_patch(&d, em);
     if (status != CLI_OK) return status;
     int rc = diff_files(t, call, v, &d, em);
     return offline_diff_status(&d, rc);

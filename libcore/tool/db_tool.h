@@ -70,7 +70,7 @@ int offline_tool_open(struct offline_tool *t, struct bytes file, struct offline_
 int offline_run_status(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */
 int offline_run_hashkv(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */
 int offline_run_get(void *arg, struct cli_call *call, struct errmsg *em);    /* FILE KEY [END] */
-int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em); /* FILE */
+int offline_run_export(void *arg, struct cli_call *call, struct errmsg *em); /* FILE [PREFIX] */
 int offline_run_diff(void *arg, struct cli_call *call, struct errmsg *em);   /* FILE FILE */
 
 /* Their rows of flags. */
@@ -94,7 +94,7 @@ struct offline_diff_values {
     struct bytes wal_dir_b;
     int64_t revision, revision_b;
     struct bytes prefix;
-    bool value_only, null;
+    bool value_only, null, patch;
 };
 
 enum {
@@ -102,7 +102,7 @@ enum {
     OFFLINE_HASHKV_ROWS = 4,
     OFFLINE_GET_ROWS = 13,
     OFFLINE_EXPORT_ROWS = 6,
-    OFFLINE_DIFF_ROWS = 8
+    OFFLINE_DIFF_ROWS = 9
 };
 extern const struct cli_flag offline_status_rows[OFFLINE_STATUS_ROWS];
 extern const struct cli_flag offline_hashkv_rows[OFFLINE_HASHKV_ROWS];

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "pb/pack.h"
+#include "print/value_diff.h"
 
 /* --- comparing -------------------------------------------------------------------------------- */
 
@@ -75,6 +76,20 @@ void offline_put_pair(struct cli_out *o, const struct pb_kv *kv, bool with_value
     cli_put_pair(o, &m, with_value);
 }
 
+int offline_check_patch(const struct offline_diff_out *d, struct errmsg *em)
+{
+    if (!d->patch || (d->format == CLI_SIMPLE && !d->null)) return CLI_OK;
+    return cli_fail(em, CLI_BAD_FEATURE, "`-p` prints only the format simple, without `--null`");
+}
+
+static int put_patch(const struct offline_diff_out *d, const struct pb_kv *a, const struct pb_kv *b)
+{
+    const struct cli_value_change change = {
+        a != NULL ? a->key : b->key, a != NULL ? &a->value : NULL, b != NULL ? &b->value : NULL};
+    const int rc = cli_put_value_diff(d->out, &change, d->em);
+    return rc < 0 ? rc : d->out->rc;
+}
+
 int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *b)
 {
     struct offline_diff_out *d = arg;
@@ -82,6 +97,7 @@ int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv 
     const char end = d->null ? '\0' : '\n';
     char sign = a == NULL ? '+' : b == NULL ? '-' : '!';
     d->different = true;
+    if (d->patch && (a == NULL || b == NULL || !same(a, b, true))) return put_patch(d, a, b);
     if (d->format == CLI_SIMPLE) {
         cli_printf(o, "%c ", sign);
         (d->null ? cli_put_shown : cli_put_plain)(o, a != NULL ? a->key : b->key);
@@ -123,6 +139,7 @@ const struct cli_flag offline_diff_rows[OFFLINE_DIFF_ROWS] = {
     {"values-only", CLI_BOOL, 0, DIFF(value_only), NULL,
      "do not compare revisions, versions and leases", NULL},
     {"null", CLI_BOOL, '0', DIFF(null), NULL, "end lines with NUL instead of a newline", NULL},
+    OFFLINE_PATCH_ROW(DIFF(patch)),
     OFFLINE_SOURCE_ROWS(DIFF(source)),
     {"wal-dir2", CLI_STRING, 0, DIFF(wal_dir_b), NULL,
      "directory of the second WAL, when two data directories are compared", NULL}};

@@ -29,10 +29,22 @@ struct offline_diff_out {
     struct cli_out *out;
     enum cli_format format; /* simple, or JSON lines */
     bool null;              /* lines end with NUL */
+    bool patch;             /* a value that differs is shown as a unified diff */
+    struct errmsg *em;      /* for the errors of that */
     bool different;         /* a difference was printed */
 };
 
-/* An offline_diff_fn that prints; `arg` is a struct offline_diff_out. */
+/* The row of -p, for a bool at offset `at`. */
+#define OFFLINE_PATCH_ROW(at)                                                                      \
+    {                                                                                              \
+        "patch", CLI_BOOL, 'p', (at), NULL, "show the values that differ, as a unified diff", NULL \
+    }
+
+/* Fails if `d` has `patch` with another form of output. Returns an exit code. */
+int offline_check_patch(const struct offline_diff_out *d, struct errmsg *em);
+
+/* An offline_diff_fn that prints; `arg` is a struct offline_diff_out.
+ * Errors: that of the output; those of cli_put_value_diff(). */
 int offline_put_difference(void *arg, const struct pb_kv *a, const struct pb_kv *b);
 
 /* Flushes the output, and returns the exit code of a comparison that ended with `rc`, as diff(1)

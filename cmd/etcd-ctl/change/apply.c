@@ -25,17 +25,22 @@ enum {
 
 /* --- listing ---------------------------------------------------------------------------------- */
 
+/* An error of the output is not returned, since the end of the run reports it. */
+static int list_values(struct change *c, const struct pb_kv *stored, const struct pb_kv *wanted)
+{
+    struct offline_diff_out out = {.out = &c->out.ctl->out, .patch = true, .em = c->out.em};
+    const int rc = out.out->rc < 0 ? 0 : offline_put_difference(&out, stored, wanted);
+    return out.out->rc < 0 ? 0 : rc;
+}
+
 /* Lists a key alone if nothing was compared, and otherwise with its kind of change. */
-static void list(struct change *c, const struct pb_kv *stored, const struct pb_kv *wanted)
+static void list_key(struct change *c, const struct pb_kv *stored, const struct pb_kv *wanted)
 {
     struct ctl *ctl = c->out.ctl;
     struct pb_kv shown = wanted != NULL ? *wanted : *stored;
     Mvccpb__KeyValue key = MVCCPB__KEY_VALUE__INIT;
     key.key = pb_binary(shown.key);
     shown.mod_revision = shown.create_revision = shown.version = 0;
-    if (wanted != NULL && c->plan.rules.leases == PLAN_LEASES_COPIED)
-        change__check_lease(c, wanted);
-    if (c->shares_terminal) cli_bar_end(&c->out.bar);
     if (!c->plan.rules.compares) {
         get_show_only_keys(&ctl->printer);
         (void)cli_range_pair(&ctl->printer, &key, c->listed == 0, c->out.em);
@@ -52,8 +57,20 @@ static void list(struct change *c, const struct pb_kv *stored, const struct pb_k
         struct offline_diff_out out = {.out = &ctl->out, .format = ctl->printer.format};
         (void)offline_put_difference(&out, stored, wanted != NULL ? &shown : NULL);
     }
+}
+
+/* Only `shows_values` can make it fail. The lease is checked last, because that request ends the
+ * life of a value from key_read(). */
+static int list(struct change *c, const struct pb_kv *stored, const struct pb_kv *wanted)
+{
+    if (c->shares_terminal) cli_bar_end(&c->out.bar);
+    const int rc = c->shows_values ? list_values(c, stored, wanted) : 0;
+    if (!c->shows_values) list_key(c, stored, wanted);
     c->listed++;
-    if (c->shares_terminal) (void)cli_out_flush(&ctl->out);
+    if (c->shares_terminal) (void)cli_out_flush(&c->out.ctl->out);
+    if (rc == 0 && wanted != NULL && c->plan.rules.leases == PLAN_LEASES_COPIED)
+        change__check_lease(c, wanted);
+    return rc;
 }
 
 void change__list_applied(void *change, struct bytes ops, size_t count)
@@ -62,7 +79,7 @@ void change__list_applied(void *change, struct bytes ops, size_t count)
     while (ops.len > 0) {
         const struct plan_op op = plan_op_first(plan_op_take(&ops, 1));
         const struct pb_kv kv = {.key = op.key};
-        list(c, op.deletes || op.revision != 0 ? &kv : NULL, op.deletes ? NULL : &kv);
+        (void)list(c, op.deletes || op.revision != 0 ? &kv : NULL, op.deletes ? NULL : &kv);
     }
     (void)cli_out_flush(&c->out.ctl->out);
 }
@@ -76,17 +93,17 @@ struct change_rehearsal {
     bool is_typed; /* each line is answered before the next is read */
 };
 
-/* Lists a change if the real run would make it. `stored` is its key's mod_revision, or 0. */
-static void list_if_made(struct change *c, const struct plan_op *op, int64_t stored)
+/* Lists a change if the real run would make it. `stored` has no revision if it is absent. */
+static int list_if_made(struct change *c, const struct plan_op *op, const struct pb_kv *stored)
 {
-    const struct pb_kv kv = {.key = op->key, .lease = op->lease};
-    if (!plan_op_is_met(op, stored)) {
+    const struct pb_kv kv = {.key = op->key, .value = op->value, .lease = op->lease};
+    const bool exists = stored->mod_revision != 0;
+    if (!plan_op_is_met(op, stored->mod_revision)) {
         if (!c->out.skips_unmet) writer_conflict(&c->out, op->key);
-    } else if (!op->deletes) {
-        list(c, NULL, &kv);
-    } else if (stored != 0) {
-        list(c, &kv, NULL);
+        return 0;
     }
+    if (!op->deletes) return list(c, exists ? stored : NULL, &kv);
+    return exists ? list(c, stored, NULL) : 0;
 }
 
 int change__settle_rehearsal(struct change *c, struct errmsg *em)
@@ -101,7 +118,7 @@ int change__settle_rehearsal(struct change *c, struct errmsg *em)
         struct pb_kv stored = {.mod_revision = 0};
         if (r == NULL) rc = key_read(c->out.ctl, op->key, 0, &stored, em);
         if (r != NULL && r->n_kvs > 0) stored = key_pair(r->kvs[0]);
-        if (rc == 0) list_if_made(c, op, stored.mod_revision);
+        if (rc == 0) rc = list_if_made(c, op, &stored);
     }
     key_batch_reset(b);
     return rc;
@@ -126,10 +143,12 @@ static int begin_rehearsal(struct change *c)
 /* All changes of one run have the same guard, and either all or none delete. */
 static int rehearse(struct change *c, struct plan_op op)
 {
-    if (op.guard == PLAN_OP_ALWAYS && !op.deletes) {
-        list_if_made(c, &op, 0);
-        return 0;
+    struct pb_kv stored = {.mod_revision = 0};
+    if (c->shows_values) {
+        const int rc = key_read(c->out.ctl, op.key, 0, &stored, c->out.em);
+        return rc < 0 ? rc : list_if_made(c, &op, &stored);
     }
+    if (op.guard == PLAN_OP_ALWAYS && !op.deletes) return list_if_made(c, &op, &stored);
     if (c->rehearsal == NULL && begin_rehearsal(c) < 0) return E_NOMEM;
     struct key_batch *b = &c->rehearsal->batch;
     op.key = arena_copy(&b->keys, op.key);
@@ -179,7 +198,8 @@ int change__submit(struct change *c, const struct plan_step *s)
     const bool deletes = s->action == PLAN_DO_DELETE;
     if (r->dry_run && r->compares) {
         struct plan_op op;
-        list(c, s->stored, deletes ? NULL : &s->kv);
+        const int rc = list(c, s->stored, deletes ? NULL : &s->kv);
+        if (rc < 0) return rc;
         return plan_make_op(&c->plan, &s->kv, deletes, &op) ? plan_weigh(&c->plan, &op) : 0;
     }
     if (!r->holds) return send(c, &s->kv, deletes);

@@ -70,6 +70,7 @@ static struct key_pager stored_keys(const struct change *c)
     return (struct key_pager){.ctl = c->out.ctl,
                               .client = c->out.client,
                               .prefix = c->plan.rules.prefix,
+                              .is_one_key = c->plan.rules.is_one_key,
                               .revision = c->plan.rules.holds ? 0 : c->plan.stored_revision,
                               .no_timeout = c->out.no_timeout};
 }

@@ -16,6 +16,7 @@ struct change {
     /* Set by the caller, who zeroes the rest; borrowed until change_deinit(): */
     struct writer out;    /* only the fields that writer.h leaves to its caller */
     bool lists;           /* the changes are listed once they are made */
+    bool shows_values;    /* a dry run lists the changes as unified diffs */
     bool catches_signals; /* a signal first lets the command report; see signals.h */
     bool only_counts;     /* nothing is listed or written, and change_finish() is not called */
     /* Results: */
@@ -61,6 +62,10 @@ int change_finish(struct change *c, int rc);
  * --max-deletes, or NULL if it can. */
 const char *change_check_prefix(const struct plan_rules *rules);
 const char *change_check_limit(struct bytes text);
+
+/* Fails unless the other flags allow `shows_values`. Call it after ctl_settings(). Returns an exit
+ * code. */
+int change_check_patch(const struct ctl *ctl, const struct plan_rules *rules, struct errmsg *em);
 
 /* Prints the last line of a dry run. One of the counts may be NULL. */
 void change_print_forecast(struct ctl *ctl, const uint64_t *written, const uint64_t *deleted);

@@ -15,7 +15,8 @@ const char *change_check_prefix(const struct plan_rules *rules)
     if (refusal == PLAN_PREFIX_IS_ROOT)
         return "the prefix is just /, as \"$UNSET/\" would be; for all keys below /, add "
                "`--allow-root`";
-    if (rules->command == PLAN_ROLLBACK) return "rollback needs a `--prefix` that is not empty";
+    if (rules->command == PLAN_ROLLBACK)
+        return "rollback needs a key or a prefix that is not empty";
     if (rules->command == PLAN_MIRROR)
         return "`--delete-extra` refuses an empty `--prefix` or `--dest-prefix`; omit the flag if "
                "you mean that";
@@ -27,6 +28,13 @@ const char *change_check_limit(struct bytes text)
     uint64_t limit = 0;
     if (plan_delete_limit(text, 0, &limit) == 0) return NULL;
     return "`--max-deletes` takes a number of keys, or a whole percentage such as 10%";
+}
+
+int change_check_patch(const struct ctl *ctl, const struct plan_rules *rules, struct errmsg *em)
+{
+    const struct offline_diff_out out = {.format = ctl->printer.format, .patch = true};
+    if (!rules->dry_run) return cli_fail(em, CLI_BAD_ARGS, "`-p` needs `--dry-run`");
+    return offline_check_patch(&out, em);
 }
 
 /* --- refusals --------------------------------------------------------------------------------- */

@@ -60,7 +60,7 @@ int key_pager_open(struct key_pager *p, struct errmsg *em)
     p->fetched = 0;
     arena_init(&p->arena, &os_heap, SIZE_MAX / 2);
     buf_init(&p->from, &os_heap, INT32_MAX);
-    int rc = cli_widen(&key, true, false, &p->ctl->arena, &end);
+    int rc = cli_widen(&key, !p->is_one_key, false, &p->ctl->arena, &end);
     client_window_init(&p->window, &os_heap, end);
     if (rc < 0 || buf_put_bytes(&p->from, key) < 0) return out_of_memory(em);
     rc = fetch(p, em);

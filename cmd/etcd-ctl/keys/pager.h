@@ -17,6 +17,7 @@ struct key_pager {
     struct client *client; /* NULL: `ctl->client` */
     struct bytes prefix;   /* empty: all keys */
     int64_t revision;      /* 0: the latest, which key_pager_open() then fills in */
+    bool is_one_key;       /* the prefix is the only key */
     bool keys_only, serializable;
     bool no_timeout;     /* --command-timeout counts only if it was given */
     struct cli_bar *bar; /* shows the progress; may be NULL */

@@ -202,12 +202,14 @@ static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struc
     const bool only_lists = r->dry_run && !r->compares;
     int status = open_input(b, ctl, em);
     if (status != CLI_OK) return status;
-    if (only_lists && r->condition != PLAN_IF_ABSENT && !r->names_deletions) {
+    if (only_lists && r->condition != PLAN_IF_ABSENT && !r->names_deletions &&
+        !b->o->shows_values) {
         status = ctl_settings(ctl, call, em);
     } else if (ctl->client == NULL) {
         status = ctl_connect(ctl, call, em);
     }
     if (status != CLI_OK && streams(r)) tell_position(b, &ctl->err);
+    if (status == CLI_OK && b->o->shows_values) status = change_check_patch(ctl, r, em);
     if (status != CLI_OK) return status;
     if (only_lists && ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "`--dry-run` supports the formats simple and jsonl");
@@ -225,6 +227,7 @@ static int run(struct bulk *b, struct ctl *ctl, struct errmsg *em)
     rules.is_complete = !b->is_pipe || o->reports_drift;
     rules.may_lack_start = ctl->doubts_piped_line;
     c->catches_signals = true;
+    c->shows_values = o->shows_values;
     c->out = (struct writer){.ctl = ctl,
                              .client = ctl->client,
                              .em = em,

@@ -36,6 +36,7 @@ struct bulk_opts {
     struct plan_rules plan;
     size_t batch;
     bool skips_present; /* with PLAN_IF_ABSENT, a key that exists is not a conflict */
+    bool shows_values;  /* as in struct change */
     bool reports_drift; /* the exit code of a dry run is that of `diff` */
 };
 

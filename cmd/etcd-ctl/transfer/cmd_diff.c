@@ -86,11 +86,15 @@ static int ctl_diff(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail(em, CLI_BAD_ARGS, "only one side can be standard input");
     int status = ctl_settings(ctl, call, em);
     if (status != CLI_OK) return status == CLI_ERROR ? OFFLINE_EXIT_TROUBLE : status;
-    struct offline_diff_out out = {
-        .out = &ctl->out, .format = ctl->printer.format, .null = v->null};
+    struct offline_diff_out out = {.out = &ctl->out,
+                                   .format = ctl->printer.format,
+                                   .null = v->null,
+                                   .patch = v->patch,
+                                   .em = em};
     if (out.format != CLI_SIMPLE && out.format != CLI_JSON && out.format != CLI_JSONL)
         return cli_fail(em, CLI_BAD_FEATURE, "diff prints only simple, json or jsonl");
-    return offline_diff_status(&out, compare(ctl, call, &out, em));
+    status = offline_check_patch(&out, em);
+    return status == CLI_OK ? offline_diff_status(&out, compare(ctl, call, &out, em)) : status;
 }
 
 const struct cli_command ctl_diff_command = {
@@ -102,11 +106,12 @@ const struct cli_command ctl_diff_command = {
         "<a> and <b> can each be a list of endpoints, @CONTEXT, a snapshot, the data directory of "
         "a stopped member, or a file that `export` has written (- is standard input).\n\n"
         "Prints `+ key` for a key that is only in <b>, `- key` for a key that is only in <a>, and "
-        "`! key` for a key that differs. With -w json, prints both versions. A copy in another "
+        "`! key` for a key that differs. With -p, prints a unified diff of the values instead, and "
+        "with -w json both versions. A copy in another "
         "cluster has other revisions, so compare such a copy with --values-only.\n\n"
         "The exit status is 0 if they are equal, 1 if they differ and 2 on an error.\n\n"
         "Examples:\n"
-        "  etcd-ctl diff backup.db 127.0.0.1:2379 --prefix /app/\n"
+        "  etcd-ctl diff backup.db 127.0.0.1:2379 --prefix /app/ -p\n"
         "  etcd-ctl diff @primary @mirror --values-only",
     .group = CTL_GROUP_KV,
     .rows = offline_diff_rows,

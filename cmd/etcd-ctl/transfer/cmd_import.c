@@ -7,7 +7,7 @@ struct import_values {
     struct plan_rules plan;
     struct bytes dir, env_format;
     struct cli_words prefix_map, excluded;
-    bool refuse_unmapped, keep_unmapped, env, sync, exit_code;
+    bool refuse_unmapped, keep_unmapped, env, sync, exit_code, patch;
 };
 
 /* Returns whether the input has names, which the prefix turns into keys. */
@@ -114,6 +114,7 @@ static int ctl_import(void *arg, struct cli_call *call, struct errmsg *em)
                           .keeps_unmapped = v->keep_unmapped,
                           .plan = v->plan,
                           .skips_present = v->bulk.if_absent,
+                          .shows_values = v->patch,
                           .reports_drift = v->exit_code};
     o.plan.filter.patterns = v->excluded.items;
     o.plan.filter.pattern_count = v->excluded.count;
@@ -176,6 +177,7 @@ static const struct cli_flag ROWS[] = {
      "ignore the leases in the input, so that the keys do not expire", NULL},
     {"null", CLI_BOOL, '0', AT(bulk.stdin0), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL},
+    OFFLINE_PATCH_ROW(AT(patch)),
     {"prefix", CLI_STRING, 0, AT(plan.prefix), NULL,
      "with --dir or --env: prepend this prefix to each name; otherwise: require that every key has "
      "this prefix",
@@ -212,7 +214,7 @@ const struct cli_command ctl_import_command = {
         "deletions from one need --max-deletes. A key that another client writes during the "
         "import is not deleted, and the exit code is then 9.\n\n"
         "Examples:\n"
-        "  etcd-ctl import --dir conf --prefix /app/ --sync\n"
+        "  etcd-ctl import --dir conf --prefix /app/ --sync --dry-run -p\n"
         "  etcd-ctl export /prod/ | etcd-ctl import --prefix-map /prod/=/test/",
     .group = CTL_GROUP_KV,
     .rows = ROWS,
