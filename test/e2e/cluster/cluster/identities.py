@@ -87,6 +87,10 @@ def tools_work_through_a_proxy(folder: str) -> None:
         expect(done.returncode, 0, done.stdout)
         expect_in(f"proxy at {proxy.endpoint}: is a gRPC proxy", done.stdout)
         expect_in(f"ok       {ok}", done.stdout)
+    subprocess.run([program("etcd-utl"), "snapshot", "restore", f"{folder}/backups", "--all",
+                    f"--initial-cluster={cluster.initial_cluster()}", f"--output-dir={folder}/out"],
+                   check=True, capture_output=True)
+    expect_in("is a gRPC proxy", ctl(both, "snapshot", "confirm", f"{folder}/out").stderr)
     expect_in("lists only proxies", ctl(proxy.endpoint, "endpoint", "health", "--cluster").stderr)
     expect(ctl(proxy.endpoint, "endpoint", "health", "--cluster", "--strict-exit").returncode, 2)
 
