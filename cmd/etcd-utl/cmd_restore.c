@@ -327,19 +327,6 @@ static int choose_by_content(struct job *j, const struct offline_restore_content
     return rc < 0 ? rc : choose_revision(j, content, em);
 }
 
-/* Returns the member/wal of `dir` if it has one, and otherwise `dir`. */
-static const char *segments_of(struct utl *u, struct bytes dir)
-{
-    const struct disk *d = u->tool.opts.disk;
-    struct datadir paths;
-    struct disk_stat st;
-    if (offline_dir_paths(d, cli_text(dir), NULL, &paths, NULL) < 0 ||
-        d->stat(d->arg, paths.wal, &st) < 0)
-        return cli_text(dir);
-    const struct bytes inner = arena_copy(&u->arena, bytes_str(paths.wal));
-    return cli_text(inner.data != NULL ? inner : dir);
-}
-
 static int choose_source(struct job *j, struct errmsg *em)
 {
     const struct utl_restore_values *v = &j->v;
@@ -347,7 +334,7 @@ static int choose_source(struct job *j, struct errmsg *em)
                                                .skip_hash_check = v->skip_hash_check,
                                                .wants_members = j->takes_members};
     if (v->replay.len > 0) {
-        j->replay = (struct offline_restore_replay){.wal_dir = segments_of(j->u, v->replay),
+        j->replay = (struct offline_restore_replay){.wal_dir = restore_source_segments(j->u, v->replay),
                                                     .to_revision = v->to_revision,
                                                     .to_index = (uint64_t)v->to_index};
         j->input.replay = &j->replay;

@@ -144,6 +144,18 @@ static const char DU_DETAILS[] =
     "  etcd-utl du backup.db --depth 2 -w table\n"
     "  etcd-utl du backup.db /registry/";
 
+static const char HISTORY_DETAILS[] =
+    "Show the changes of a key that a store, a snapshot or a data directory still has, oldest "
+    "first, as `etcd-ctl history` does.\n\n"
+    "With --replay, a WAL is applied to a temporary copy of a backup, which adds the later "
+    "changes, even those that the cluster has compacted. Only they have a USER, and for a "
+    "deletion a CAUSE: key, range or lease. A directory of backups then stands for the oldest "
+    "one that the WAL continues. To read such a revision, give it to `etcd-utl snapshot restore "
+    "--replay --to-revision`.\n\n"
+    "Examples:\n"
+    "  etcd-utl history backup.db /app/port -p\n"
+    "  etcd-utl history backups /jobs/ --prefix --replay backups/wal";
+
 static const char CHECK_DETAILS[] =
     "Verify the data directory of a stopped member, or a single store or snapshot. This checks "
     "pages, rows, key history, leases, every WAL record, the .snap files, and that the server "
@@ -301,6 +313,16 @@ static const struct cli_command COMMANDS[] = {
      .values_bytes = sizeof(struct utl_du_values),
      .exact = true,
      .run = utl_du},
+    {.name = "history",
+     .usage = "[options] <file> <key>",
+     .brief = "Show the past changes of a key or prefix, and who made them",
+     .details = HISTORY_DETAILS,
+     .group = FILES,
+     .rows = utl_history_rows,
+     .row_count = UTL_HISTORY_ROWS,
+     .values_bytes = sizeof(struct utl_history_values),
+     .exact = true,
+     .run = utl_history},
     CLI_OPTIONS_COMMAND(UTILITY),
     {.name = "version", .brief = "Print the version", .group = UTILITY, .run = utl_version},
     CLI_COMPLETION_COMMAND("etcd-utl", UTILITY),

@@ -74,6 +74,7 @@ void restore_offer(void *source, struct backup_option option)
     struct restore_source *s = source;
     struct cli_out *out = &s->u->err;
     const struct backup_manifest *m = option.backup;
+    if (s->call == NULL) return;
     struct utl_restore_values values = *(const struct utl_restore_values *)s->call->values;
     struct wal_path path = {"-"};
     if (s->replay_flag != NULL) values.replay = bytes_str(s->replay_flag);

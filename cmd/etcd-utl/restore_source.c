@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "offline/archive/archive.h"
 #include "offline/dir/backups.h"
+#include "offline/dir/paths.h"
 
 static struct backup_dir dir_of(const struct utl *u, const char *path)
 {
@@ -228,6 +229,18 @@ static int check_index(struct restore_source *s, const struct offline_restore_re
 }
 
 /* --- the source ------------------------------------------------------------------------------- */
+
+const char *restore_source_segments(struct utl *u, struct bytes dir)
+{
+    const struct disk *d = u->tool.opts.disk;
+    struct datadir paths;
+    struct disk_stat st;
+    if (offline_dir_paths(d, cli_text(dir), NULL, &paths, NULL) < 0 ||
+        d->stat(d->arg, paths.wal, &st) < 0)
+        return cli_text(dir);
+    const struct bytes inner = arena_copy(&u->arena, bytes_str(paths.wal));
+    return cli_text(inner.data != NULL ? inner : dir);
+}
 
 static void classify(struct restore_source *s)
 {

@@ -10,7 +10,7 @@
 /* The caller sets the first four fields, and zeroes the rest. */
 struct restore_source {
     struct utl *u;
-    const struct cli_call *call;
+    const struct cli_call *call; /* NULL: it is not a restore, so no command is offered */
     bool by_time;
     int64_t time_ms;
     struct backup_dir given, archive; /* the argument, and the segments of --replay */
@@ -34,7 +34,10 @@ struct restore_source {
 int restore_source_find(struct restore_source *s, const char *target,
                         struct offline_restore_source *r, struct errmsg *em);
 
-/* After that: prints a line with the backup's name and date. */
+/* Returns the member/wal of `dir` if it has one, and otherwise `dir`. */
+const char *restore_source_segments(struct utl *u, struct bytes dir);
+
+/* After restore_source_find(): prints a line with the backup's name and date. */
 void restore_source_describe(const struct restore_source *s);
 
 /* After the restore has failed with `rc`: prints what else can be restored, and refers to it. */

@@ -14,6 +14,7 @@
 #include "os/log.h"
 #include "tool/db_tool.h"
 #include "tool/du.h"
+#include "tool/history.h"
 
 #define UTL_VERSION UPSTREAM_VERSION
 
@@ -87,6 +88,7 @@ int utl_get(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_export(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_diff(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_du(void *arg, struct cli_call *call, struct errmsg *em);
+int utl_history(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_restore(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_install(void *arg, struct cli_call *call, struct errmsg *em);
 int utl_set_aside(void *arg, struct cli_call *call, struct errmsg *em);
@@ -131,6 +133,15 @@ struct utl_dir_values {
     int64_t revision, quota_bytes;
     bool force, dry_run, skip_damaged;
 };
+
+struct utl_history_values {
+    struct offline_history_values history;
+    struct offline_source source;
+    struct bytes replay;
+};
+
+enum { UTL_HISTORY_ROWS = 7 };
+extern const struct cli_flag utl_history_rows[UTL_HISTORY_ROWS];
 
 struct utl_du_values {
     struct offline_du_values du;

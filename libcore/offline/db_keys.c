@@ -93,7 +93,7 @@ static struct offline__rev rev_part(struct bytes record)
 
 /* --- opening --------------------------------------------------------------------------------------------- */
 
-static bool in_range(const struct offline_keys_opts *o, struct bytes key)
+bool offline_keys_in_range(const struct offline_keys_opts *o, struct bytes key)
 {
     if (key.len == 0) return false; /* of the mark that `--bump-revision` leaves */
     int order = bytes_cmp(key, o->key);
@@ -118,7 +118,7 @@ static int pick_row(void *arg, enum table t, struct bytes key, struct bytes valu
     int rc = offline__row(key, value, &rev, &kv, p->em);
     if (rc < 0) return rc;
     p->last = rev.main;
-    if (rev.main > p->wanted || !in_range(p->o, kv.key)) return 0;
+    if (rev.main > p->wanted || !offline_keys_in_range(p->o, kv.key)) return 0;
     if (rev.tomb || !carries(p, value)) value = BYTES_EMPTY;
     p->carried_bytes += value.len;
     rc = make_record(&p->record, kv.key, &rev, value);
@@ -265,7 +265,7 @@ static int pick_sized_row(void *arg, enum table t, struct bytes key, struct byte
     int rc = offline__row(key, value, &rev, &kv, p->em);
     if (rc < 0) return rc;
     p->last = rev.main;
-    if (!in_range(p->o, kv.key)) return 0;
+    if (!offline_keys_in_range(p->o, kv.key)) return 0;
     endian_store_be64(size, kv.key.len + kv.value.len);
     rc = make_record(&p->record, kv.key, &rev, bytes_of(size, sizeof size));
     return rc == 0 ? offline_sort_put(p->all, buf_bytes(&p->record), p->em) : rc;

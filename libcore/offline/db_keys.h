@@ -16,6 +16,9 @@ struct offline_keys_opts {
     int64_t revision; /* 0: the latest */
 };
 
+/* Returns whether `key` is in the range of `o`. The empty key never is. */
+bool offline_keys_in_range(const struct offline_keys_opts *o, struct bytes key);
+
 struct offline_keys;
 
 /* Owner:   borrows `db` until offline_keys_close(); gives `*out`.

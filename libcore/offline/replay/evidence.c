@@ -16,6 +16,8 @@ enum { TXN_COMPARE = 1, TXN_SUCCESS = 2, TXN_FAILURE = 3 };
 enum { OP_RANGE = 1, OP_PUT = 2, OP_DELETE = 3, OP_TXN = 4 };
 enum { PUT_KEY = 1, PUT_VALUE = 2, PUT_PREV_KV = 4, PUT_IGNORE_VALUE = 5, PUT_IGNORE_LEASE = 6 };
 enum { RANGE_REVISION = 4 };
+enum { HEADER_USER = 2, DELETE_KEY = 1, DELETE_END = 2 };
+enum { TXN_DEPTH_MAX = 32 };
 
 /* Returns the field that holds a client's request; its number is 0 if the entry has none. */
 static struct pb_field request_of(int64_t type, struct bytes data)
@@ -53,6 +55,51 @@ bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index f
                          rl.gap.text[0] != '\0';
     offline__replay_log_close(&rl);
     return has_gap;
+}
+
+/* --- who has requested what ------------------------------------------------------------------- */
+
+static struct bytes bytes_field(struct bytes message, uint32_t number)
+{
+    struct pb_reader r = pb_reader_of(message);
+    struct pb_field f;
+    struct bytes last = BYTES_EMPTY;
+    while (pb_next(&r, &f) > 0) {
+        if (f.number == number && f.wire == PB_WIRE_LEN) last = f.data;
+    }
+    return last;
+}
+
+struct bytes offline_wal_user(struct bytes data)
+{
+    return bytes_field(bytes_field(data, HEADER), HEADER_USER);
+}
+
+bool offline_wal_ends_lease(struct bytes data)
+{
+    return request_of(PB_ENTRY_NORMAL, data).number == REVOKE;
+}
+
+int offline_wal_deletions(struct bytes data,
+                          int (*each)(void *arg, struct bytes key, struct bytes end), void *arg)
+{
+    struct pb_reader txns[TXN_DEPTH_MAX] = {pb_reader_of(bytes_field(data, TXN))};
+    struct bytes deletion = bytes_field(data, DELETE);
+    int rc = 0;
+    for (size_t depth = 1; rc == 0 && depth > 0;) {
+        struct pb_field op;
+        if (deletion.len > 0)
+            rc = each(arg, bytes_field(deletion, DELETE_KEY), bytes_field(deletion, DELETE_END));
+        deletion = BYTES_EMPTY;
+        if (pb_next(&txns[depth - 1], &op) <= 0) {
+            depth--;
+        } else if (op.number != TXN_COMPARE && op.wire == PB_WIRE_LEN) {
+            if (depth == TXN_DEPTH_MAX) return E_UNSUPPORTED;
+            deletion = bytes_field(op.data, OP_DELETE);
+            txns[depth++] = pb_reader_of(bytes_field(op.data, OP_TXN));
+        }
+    }
+    return rc;
 }
 
 /* --- whether a transaction depends on the keys ------------------------------------------------ */

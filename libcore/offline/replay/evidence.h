@@ -20,6 +20,15 @@ bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index f
  * on the keys or the revision of the store. */
 bool offline_wal_is_conditional(int64_t type, struct bytes data);
 
+/* These three take the data of a normal entry. The user borrows it, and is empty if there is none. */
+struct bytes offline_wal_user(struct bytes data);
+bool offline_wal_ends_lease(struct bytes data);
+
+/* Passes each deletion that the entry requests, in any branch, to `each`.
+ * Errors: E_UNSUPPORTED its transactions are nested too deeply; what `each` returned. */
+int offline_wal_deletions(struct bytes data,
+                          int (*each)(void *arg, struct bytes key, struct bytes end), void *arg);
+
 enum offline_wal_fit {
     OFFLINE_WAL_MAY_FIT,  /* which proves nothing */
     OFFLINE_WAL_DOUBTFUL, /* no entry has made that revision, so all of the puts must have failed */

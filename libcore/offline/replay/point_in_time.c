@@ -23,6 +23,7 @@ struct recovery {
     raft_term term; /* of the snapshot's consistent index */
     struct offline__replay_log log;
     struct offline__replayed done;
+    struct offline__observer observer;
     int64_t compacted; /* the snapshot's compacted revision */
     int64_t repeated;  /* that of the last offline compaction that was repeated, or 0 */
     uint8_t compaction[COMPACTION_BYTES_MAX];
@@ -223,11 +224,12 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
         .has_started = has_started,
         .raised = raised,
         .arg = c,
+        .observer = c->observer,
         .commit = c->log.commit,
         .member_id = c->log.member_id,
         .to_revision = r->to_revision >= r->from_revision ? r->to_revision : 0,
         .to_index = r->to_index >= r->from_index ? r->to_index : 0,
-        .compact = true};
+        .compact = c->observer.made == NULL};
     wal_log_rewind(&c->log.reader, r->from_index);
     int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
     if (rc == 0 || rc == E_INTR) return rc;
@@ -290,21 +292,47 @@ static void warn_of_change(const struct recovery *c)
     c->o->warn(c->o->warn_arg, text.text);
 }
 
+/* On success, closes `c->snapshot` and gives the result in `*out`. */
+static int recover(struct recovery *c, int64_t latest, struct offline_db **out, struct errmsg *em)
+{
+    struct offline_db *result = NULL;
+    int rc = open_log(c, latest, em);
+    if (rc == 0) rc = apply(c, &result, em);
+    if (rc == 0) rc = check_target(c, em);
+    offline__replay_log_close(&c->log);
+    offline_db_close(rc == 0 ? c->snapshot : result);
+    if (rc < 0) return rc;
+    warn_of_uncommitted(c);
+    *out = result;
+    return 0;
+}
+
 int offline__restore_replay(struct offline_restore_replay *replay, struct offline_db **db,
                             int64_t *latest, struct errmsg *em)
 {
     struct recovery c = {.replay = replay, .o = offline_db_opts(*db), .snapshot = *db};
-    struct offline_db *result = NULL;
-    int rc = open_log(&c, *latest, em);
-    if (rc == 0) rc = apply(&c, &result, em);
-    if (rc == 0) rc = check_target(&c, em);
-    offline__replay_log_close(&c.log);
-    offline_db_close(rc == 0 ? *db : result);
+    const int rc = recover(&c, *latest, db, em);
     if (rc < 0) return rc;
-    warn_of_uncommitted(&c);
     warn_of_change(&c);
-    *db = result;
     *latest = replay->revision = c.done.revision;
     replay->index = c.done.index;
+    return 0;
+}
+
+int offline__replay_observed(const char *wal_dir, struct offline_db **db,
+                             struct offline__observer observer, struct errmsg *em)
+{
+    struct offline_restore_replay replay = {
+        .wal_dir = wal_dir, .ends_at_gap = true, .refuses_doubt = true};
+    struct recovery c = {
+        .replay = &replay, .o = offline_db_opts(*db), .snapshot = *db, .observer = observer};
+    struct errmsg text;
+    int64_t latest = 0;
+    int rc = offline__scan_latest(*db, &latest, em);
+    if (rc == 0) rc = recover(&c, latest, db, em);
+    if (rc < 0 || c.log.gap.text[0] == '\0' || c.o->warn == NULL) return rc;
+    errmsg_set(&text, "%s: the changes after revision %" PRId64 " are missing: %s", wal_dir,
+               c.done.revision, c.log.gap.text);
+    c.o->warn(c.o->warn_arg, text.text);
     return 0;
 }

@@ -132,7 +132,11 @@ static int apply_one(struct replay *p, const struct apply_entry *e)
         return E_CORRUPT;
     }
     choose_learner_limit(p, e);
-    return storage_applier_step(&p->applier, e, p->em);
+    const struct offline__observer *observer = &p->r->observer;
+    const int64_t before = mvcc_revision(p->mvcc);
+    const int rc = storage_applier_step(&p->applier, e, p->em);
+    if (rc < 0 || observer->made == NULL || mvcc_revision(p->mvcc) == before) return rc;
+    return observer->made(observer->arg, mvcc_revision(p->mvcc), e, p->em);
 }
 
 static bool is_committed(const struct replay *p, const struct apply_entry *e)

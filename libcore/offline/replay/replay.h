@@ -7,6 +7,12 @@
 #include "offline/db_file.h"
 #include "raft/raft_types.h"
 
+/* Gets each entry that has made a revision, and borrows it for the call. An error ends the replay. */
+struct offline__observer {
+    int (*made)(void *arg, int64_t revision, const struct apply_entry *e, struct errmsg *em);
+    void *arg;
+};
+
 struct offline__replay {
     /* Returns the next entry, valid until the next call, or E_NOTFOUND after the last. The first
      * one follows the consistent index. */
@@ -18,6 +24,7 @@ struct offline__replay {
      * `index`, or 0. The replay ends there if `to_revision` was skipped. May be NULL. */
     int64_t (*raised)(void *arg, raft_index index);
     void *arg;
+    struct offline__observer observer;   /* may be zero */
     const struct bbolt_overlay *overlay; /* rows that the copy gets before the first entry */
     size_t overlay_count;
     raft_index commit;   /* the last commit index in the WAL */
@@ -45,5 +52,11 @@ struct offline__replayed {
  *         may depend on a row that the scan has skipped; E_NOSPACE, E_NOMEM, E_IO. */
 int offline__replay(struct offline_db *store, const struct offline__replay *r,
                     struct offline__replayed *done, struct offline_db **out, struct errmsg *em);
+
+/* Replaces `*db`, a snapshot, by a temporary copy with the entries of `wal_dir`, as a restore does
+ * (point_in_time.c). It runs no compaction, and ends with a warning at a gap. On an error `*db` is
+ * unchanged. Errors: E_INVAL the WAL does not continue the snapshot; those of offline__replay(). */
+int offline__replay_observed(const char *wal_dir, struct offline_db **db,
+                             struct offline__observer observer, struct errmsg *em);
 
 #endif

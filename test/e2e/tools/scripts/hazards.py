@@ -45,8 +45,8 @@ COLUMNS = {
 # These neither change, copy nor follow many keys. `txn` sends one request, as it was typed.
 OTHERS = {"alarm", "auth", "backup", "check", "compaction", "complete", "complete_bare",
           "completion", "defrag", "diff", "doctor", "downgrade", "du", "edit", "elect", "endpoint",
-          "help", "lease", "lock", "ls", "manual", "member", "move_leader", "options", "register",
-          "role", "snapshot", "top", "txn", "update", "user", "version"}
+          "help", "history", "lease", "lock", "ls", "manual", "member", "move_leader", "options",
+          "register", "role", "snapshot", "top", "txn", "update", "user", "version"}
 
 CELL = re.compile(r"(-?\d+w?|ok)\*?|\.")
 
