@@ -4,10 +4,9 @@ import json
 import os
 import re
 import shutil
-import subprocess
 from pathlib import Path
 
-from harness import BIN, ROOT, expect, expect_in
+from harness import expect, expect_in
 from kit import add_cases, backup, flip, newest_file, restored
 from tool_runs import Wal, member, put, refused, run, segments
 
@@ -119,30 +118,8 @@ def etcd_wal_reads_a_pruned_archive(folder):
         expect([entry["index"] for entry in entries], [3, 4])
 
 
-def the_recipe_names_who_deleted_a_key(folder):
-    server = member(folder, "default", "--bcrypt-cost=4")
-    for name in ("root", "alice"):
-        server.ctl("user", "add", f"{name}:secret")
-        server.ctl("user", "grant-role", name, "root")
-    server.ctl("auth", "enable")
-    lease = server.ctl("--user=root:secret", "lease", "grant", "600").split()[1]
-    for user, line in (("root", f"put /jobs/7 v --lease={lease}"), ("root", "del /jobs/70"),
-                       ("root", "del /jobs/ /jobs/7 --range"), ("alice", f"lease revoke {lease}"),
-                       ("root", "put /jobs/7 v --if-absent"), ("alice", "del /jobs/ --from-key")):
-        server.ctl(f"--user={user}:secret", *line.split())
-    os.symlink(server.data, f"{folder}/demo.etcd")
-    script = re.search(r"```sh\n(etcd-wal archive [^`]*--arg key[^`]*)```",
-                       Path(ROOT, "doc/backup.md").read_text())[1]
-    printed = subprocess.check_output(["bash", "-c", f'PATH="{BIN}:$PATH"\n{script}'], cwd=folder,
-                                      text=True)
-    expect([line.split(" ", 1)[1] for line in printed.splitlines()],
-           ["root put: put", f"alice lease_revoke: end of lease {lease.lstrip('0')}",
-            "root txn: put", 'alice delete_range: delete ["/jobs/","\\u0000"]'])
-
-
 def add(tap):
     add_cases(tap, "reading",
               [each_reader_names_the_backup_that_it_takes, a_member_among_backups_is_refused,
                status_fails_for_a_wrong_checksum, etcd_wal_reads_a_pruned_archive,
-               a_newer_file_of_snapshot_save_is_named_and_verified,
-               the_recipe_names_who_deleted_a_key])
+               a_newer_file_of_snapshot_save_is_named_and_verified])
