@@ -52,7 +52,7 @@ spec:
                 matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: registry.example.org/etcd-c/etcd:3.7.1-c.0.8.0
+          image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
           envFrom:
             - configMapRef: {name: etcd, optional: true}
           env:

@@ -8,7 +8,7 @@
 #include "base/bytes.h"
 
 /* The release. Every other use of it follows from this line. */
-#define UPSTREAM_RELEASE(use) use(3, 7, 1)
+#define UPSTREAM_RELEASE(use) use(3, 7, 5)
 
 #define UPSTREAM__TEXT(major, minor, patch)     #major "." #minor "." #patch
 #define UPSTREAM__API_TEXT(major, minor, patch) #major "." #minor

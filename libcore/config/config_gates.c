@@ -19,6 +19,7 @@ static const struct config_gate_row GATES[] = {
     {"InitialCorruptCheck", "ALPHA", false, NULL},
     {"LeaseCheckpoint", "ALPHA", false, NULL},
     {"LeaseCheckpointPersist", "ALPHA", false, ALWAYS_ON},
+    {"NonBlockingDefrag", "BETA", true, ALWAYS_ON},
     {"PriorityRequest", "ALPHA", false, ALWAYS_ON},
     {"SetMemberLocalAddr", "ALPHA", false, NULL},
     {"StopGRPCServiceOnDefrag", "ALPHA", false, NULL},

@@ -91,8 +91,8 @@ def member(*values: str) -> dict:
 
 def the_tags_are_the_releases(_folder):
     version = variable("VERSION")
-    found = call("grep", "-rhoE", r"3\.7\.1-c\.[0-9]+\.[0-9]+\.[0-9]+", "doc", "README.md").split()
-    expect(set(found), {f"3.7.1-c.{version}"}, "tags of the image; see doc/dev/releasing.md")
+    found = call("grep", "-rhoE", r"3\.7\.5-c\.[0-9]+\.[0-9]+\.[0-9]+", "doc", "README.md").split()
+    expect(set(found), {f"3.7.5-c.{version}"}, "tags of the image; see doc/dev/releasing.md")
     expect(yaml.safe_load(read(f"{CHART}/Chart.yaml"))["version"], version, "the chart's version")
 
 

@@ -204,7 +204,7 @@ def come_from_upstream(m: Reconciled) -> None:
     """Upstream's server on the node stands in for the other chart."""
     old = f"http://{A}:3379"
     values = values_of("Coming from another chart", ("http://old-etcd:2379", old),
-                       (r"etcd:3\.7\.1-c\S+", f"etcd:{release_tag()}"))
+                       (r"etcd:3\.7\.5-c\S+", f"etcd:{release_tag()}"))
     values |= {"members": 1, "image": m.values["image"], "resources": m.values["resources"]}
     m.run(f"""setsid {os.environ["ETCD_36"]} --data-dir /var/lib/old --listen-client-urls {old} \\
         --advertise-client-urls {old} --listen-peer-urls http://127.0.0.1:3380 \\

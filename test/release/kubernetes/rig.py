@@ -28,7 +28,7 @@ PATIENCE_S = 600
 API_SERVICE = "10.96.0.1"
 OURS = "registry.example.org/etcd-c/etcd"
 # The tag that every release has. In the rig, it names the image of the last release.
-PLAIN_TAG = "3.7.1"
+PLAIN_TAG = "3.7.5"
 ENTER = """#!/bin/bash
 exec nsenter --target="$(cat {root}/pid)" --mount --net --uts --ipc --cgroup \\
     {environment} bash -c "cd; $1"

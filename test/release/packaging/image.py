@@ -10,7 +10,7 @@ from machine import DOMAIN, Network, needs_root, serve_names
 READY = "ready to serve client requests"
 PATIENCE = (f"--dial-timeout={DEADLINE_S}s", f"--command-timeout={DEADLINE_S}s")
 PKI = "/etc/kubernetes/pki/etcd"
-NAME = "localhost/etcd-c/etcd:3.7.1"
+NAME = "localhost/etcd-c/etcd:3.7.5"
 NODE = "192.0.2.1"
 KUBEADM = f"""apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
@@ -50,7 +50,7 @@ def valid(folder):
            {"org.opencontainers.image.ref.name": NAME, "io.containerd.image.name": NAME})
     call("skopeo", "copy", f"oci-archive:{archive()}", f"docker-archive:{folder}/docker.tar")
     tag = f"-c.{variable('VERSION')}"
-    tagged = product("image", f"etcd-3.7.1{tag}.oci.tar")
+    tagged = product("image", f"etcd-3.7.5{tag}.oci.tar")
     expect(json.loads(call("tar", "-xOf", tagged, "./index.json"))["manifests"],
            [{**manifest, "annotations": dict.fromkeys(manifest["annotations"], NAME + tag)}])
     first = call("sha256sum", archive(), tagged)

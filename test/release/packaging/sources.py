@@ -24,9 +24,9 @@ def versions(_folder):
     ours = f"etcd in C: {variable('VERSION')}\nGit SHA: "
     for program, first in (("etcd-server", "etcd Version"), *((t, f"{t} version") for t in TOOLS)):
         seen = call(f"{BIN}/{program}", "--version")
-        pattern = re.escape(f"{first}: 3.7.1\n{ours}") + r"([0-9a-f]{7}|unknown)\n"
+        pattern = re.escape(f"{first}: 3.7.5\n{ours}") + r"([0-9a-f]{7}|unknown)\n"
         expect(bool(re.fullmatch(pattern, seen)), True, seen)
-    expect(call(f"{BIN}/etcd-ctl", "version"), "etcd-ctl version: 3.7.1\nAPI version: 3.7\n")
+    expect(call(f"{BIN}/etcd-ctl", "version"), "etcd-ctl version: 3.7.5\nAPI version: 3.7\n")
 
 
 def new_commit(_folder):
@@ -259,11 +259,11 @@ def release(folder):
     expect(sums[1], sums[0])
     names = [re.sub(r"\+git.*", "", name) for name in sums[0].split()[1::2]]
     version = variable("VERSION")
-    expect(names, [f"etcd-{version}.tgz", f"etcd-3.7.1-c.{version}.oci.tar",
+    expect(names, [f"etcd-{version}.tgz", f"etcd-3.7.5-c.{version}.oci.tar",
                    f"etcd-c-{version}.oci.tar", f"etcd-c-{version}.tar.gz",
                    f"etcd-c-server_{version}", f"etcd-c-symbols-{version}.tar.gz",
-                   f"etcd-c-tools_{version}", "etcd-v3.7.1-linux-amd64.tar.gz",
-                   "etcd-v3.7.1-linux-arm64.tar.gz"])
+                   f"etcd-c-tools_{version}", "etcd-v3.7.5-linux-amd64.tar.gz",
+                   "etcd-v3.7.5-linux-arm64.tar.gz"])
     os.remove(f"{clone}/README.md")
     expect_in("commit or stash", call(*shell, *MAKE, "release", cwd=clone, code=2))
 

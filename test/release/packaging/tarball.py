@@ -28,7 +28,7 @@ activate = 1
 
 
 def unpack(folder, architecture):
-    name = f"etcd-v3.7.1-linux-{architecture}"
+    name = f"etcd-v3.7.5-linux-{architecture}"
     call("tar", "-xf", product("tarball", f"{name}.tar.gz"), cwd=folder)
     return f"{folder}/{name}"
 

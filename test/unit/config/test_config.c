@@ -451,6 +451,7 @@ static void a_gate_that_speaks_of_other_members_may_be_open(void **state)
     assert_false(
         config_gate(&o.c, "LeaseCheckpointPersist")); /* named itself, it has its own word */
     assert_true(config_gate(&o.c, "FastLeaseKeepAlive"));
+    assert_true(config_gate(&o.c, "NonBlockingDefrag"));
     config_deinit(&o.c);
 }
 

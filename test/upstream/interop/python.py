@@ -57,7 +57,7 @@ def threads_share_a_client(client):
 
 def status_and_members(client):
     status = client.status()
-    expect(status.version, "3.7.1")
+    expect(status.version, "3.7.5")
     expect([m.id for m in client.members], [status.leader.id])
 
 

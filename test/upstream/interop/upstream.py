@@ -1,4 +1,4 @@
-"""Runs the compiled end-to-end tests of etcd v3.7.1, one at a time.
+"""Runs the compiled end-to-end tests of etcd v3.7.5, one at a time.
 
 Their ports are fixed, so each test gets a process and a network namespace of its own.
 """

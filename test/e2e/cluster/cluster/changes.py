@@ -79,12 +79,12 @@ def the_release_is_reported(folder):
     member = Cluster(folder, size=1).start()[0]
     release, commit = own_build()
     all_log([member], "starting an etcd server",
-            {"release": release, "git-sha": commit, "etcd-version": "3.7.1",
+            {"release": release, "git-sha": commit, "etcd-version": "3.7.5",
              "initial-advertise-peer-urls": member.peer_url,
              "advertise-client-urls": f"http://{member.endpoint}"})
     expect(member.metric(f'etcd_server_build_info{{commit="{commit}",release="{release}"}}'), 1)
     expect(reported(member),
-           (f"all serve etcd 3.7.1; release {release} ({commit})", [(release, commit)]))
+           (f"all serve etcd 3.7.5; release {release} ({commit})", [(release, commit)]))
     expect_in(f"  {release} ({commit})", member.ctl("top", "--count=1"))
 
 
@@ -92,7 +92,7 @@ def another_release_is_unknown(folder):
     cluster = Cluster(folder, size=2, programs=[None, upstream()]).start()
     release, commit = own_build()
     expect(reported(cluster[0]),
-           (f"all serve etcd 3.7.1; releases: m1 {release} ({commit}), m2 unknown",
+           (f"all serve etcd 3.7.5; releases: m1 {release} ({commit}), m2 unknown",
             [(release, commit), (None, None)]))
 
 

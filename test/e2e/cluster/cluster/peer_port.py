@@ -77,7 +77,7 @@ class Sender:
         head = message((1, MSG_SNAP), (2, self.follower.id), (3, self.leader.id), (4, term),
                        (9, message((1, "{}"), (2, metadata))))
         headers = {"X-Etcd-Cluster-ID": f"{self.status['header']['cluster_id']:x}",
-                   "X-Server-Version": "3.7.1", "X-Min-Cluster-Version": "3.0.0",
+                   "X-Server-Version": "3.7.5", "X-Min-Cluster-Version": "3.0.0",
                    "X-Server-From": self.leader.hex_id}
         body = len(head).to_bytes(8, "big") + head + database
         return ask(self.follower, "POST", "/raft/snapshot", body, headers)

@@ -49,7 +49,7 @@ def forward(cluster, entry, applied):
         sender = cluster.others(leader)[0]
         cluster_id = until(leader.status, "the leader's status")["header"]["cluster_id"]
         headers = {"X-Etcd-Cluster-ID": f"{cluster_id:x}",
-                   "X-Server-Version": "3.7.1", "X-Min-Cluster-Version": "3.0.0",
+                   "X-Server-Version": "3.7.5", "X-Min-Cluster-Version": "3.0.0",
                    "X-Server-From": sender.hex_id}
         body = message((1, MSG_PROP), (2, leader.id), (3, sender.id), (7, entry))
         expect(ask(leader, "POST", "/raft", body, headers), (204, b""))

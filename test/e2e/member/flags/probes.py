@@ -52,7 +52,7 @@ def beside(folder, peer_url, *flags):
 
 @probe("version help")
 def about(folder):
-    expect_in("etcd Version: 3.7.1\n", run("etcd-server", "--version").stdout)
+    expect_in("etcd Version: 3.7.5\n", run("etcd-server", "--version").stdout)
     expect_in("--listen-client-urls", run("etcd-server", "-h").stdout)
 
 

@@ -29,5 +29,5 @@ assert lease.revoke() and client.get("/app/leased") == []
 first, second = client.lock("job", ttl=3600), client.lock("job", ttl=3600)
 assert first.acquire() and first.is_acquired() and not second.acquire()
 assert first.release() and second.acquire()
-assert client.status()["version"] == "3.7.1" and len(client.members()) == 1
+assert client.status()["version"] == "3.7.5" and len(client.members()) == 1
 print("done")

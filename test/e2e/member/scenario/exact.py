@@ -277,7 +277,7 @@ def member_and_status(raw):
     expect(raw.call(CLUSTER + "MemberList", message((1, 1))).code, 0)
     status = raw.call(MAINTENANCE + "Status")
     expect(status.header[3], revision(raw))
-    expect(one(status.body, 2), b"3.7.1")
+    expect(one(status.body, 2), b"3.7.5")
     expect(one(status.body, 4), header[2], "the one member leads")
     expect(one(status.body, 6), status.header[4], "its term")
     expect(one(status.body, 12), 2147483648, "the quota")

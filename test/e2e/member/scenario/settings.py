@@ -304,7 +304,7 @@ def half_a_header_is_dropped(folder):
 
 def a_version_names_both(folder):
     out = subprocess.run([os.path.join(BIN, "etcd-server"), "--version"], capture_output=True, text=True)
-    expect((out.returncode, out.stdout.splitlines()[0]), (0, "etcd Version: 3.7.1"))
+    expect((out.returncode, out.stdout.splitlines()[0]), (0, "etcd Version: 3.7.5"))
 
 
 def probes_tell_each_check(folder):

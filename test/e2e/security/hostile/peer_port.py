@@ -11,7 +11,7 @@ from tls_members import connect
 def raft_post(target, length):
     cluster_id = until(target.leader.status, "a status")["header"]["cluster_id"]
     return (f"POST /raft HTTP/1.1\r\nHost: a\r\nX-Etcd-Cluster-ID: {cluster_id:x}\r\n"
-            f"X-Server-Version: 3.7.1\r\nX-Min-Cluster-Version: 3.0.0\r\n"
+            f"X-Server-Version: 3.7.5\r\nX-Min-Cluster-Version: 3.0.0\r\n"
             f"Content-Length: {length}\r\n\r\n").encode()
 
 

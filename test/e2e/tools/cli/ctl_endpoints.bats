@@ -76,7 +76,7 @@ signal.pause()' >"$BATS_TEST_TMPDIR/port" 3>&- &
 @test "status: --cluster asks the members, scheme included" {
     run ctl endpoint status --cluster
     assert_success
-    assert_output --regexp "^http://$ENDPOINT, [0-9a-f]+, 3\.7\.1, "
+    assert_output --regexp "^http://$ENDPOINT, [0-9a-f]+, 3\.7\.5, "
 }
 
 @test "environment: a flag and its variable together are fatal" {

@@ -23,9 +23,9 @@ load ../../../lib/helper
 @test "a link named etcdctl calls itself so" {
     ln -s "$BIN/etcd-ctl" "$BATS_TEST_TMPDIR/etcdctl"
     run "$BATS_TEST_TMPDIR/etcdctl" version
-    assert_line --index 0 "etcdctl version: 3.7.1"
+    assert_line --index 0 "etcdctl version: 3.7.5"
     run "$BIN/etcd-ctl" version
-    assert_line --index 0 "etcd-ctl version: 3.7.1"
+    assert_line --index 0 "etcd-ctl version: 3.7.5"
 }
 
 @test "flags: one hint goes to stderr with the error, exit 1" {

@@ -52,7 +52,7 @@ PATTERNS = {
     "DUR": rb"(?:\d+h)?(?:\d+m)?[0-9.]+(?:ns|\xc2\xb5s|ms|s)", "SIZE": rb"[0-9.]+ (?:[kMGTPE]?B)",
     "TIME": rb"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d", "CTL": rb"(?:etcdctl|etcd-ctl)", "UTL": rb"(?:etcdutl|etcd-utl)",
     "HINT": rb"Usage:(?s:.*)" if ON_UPSTREAM else rb"Run '[a-z -]+ --help' for usage\.",
-    "VERSION": rb"3\.7\.1",
+    "VERSION": rb"3\.7\.5",
 }
 UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
