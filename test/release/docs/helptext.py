@@ -4,8 +4,9 @@ import os
 import pty
 import re
 import subprocess
+from pathlib import Path
 
-from harness import BIN, expect
+from harness import BIN, ROOT, expect, expect_in
 
 COLUMNS_MAX = 100
 WITHOUT_EXAMPLE = ("help", "options", "version")  # their usage line says it all
@@ -89,7 +90,20 @@ def bad_help_is_noticed(_folder):
         expect(len(list(problems(["etcd-ctl", "get"], bad, set()))), 1, bad)
 
 
+def man_pages_list_the_exit_codes(_folder):
+    section = Path(ROOT, "doc/reference/commands.md").read_text().split("\n## Exit codes")[1]
+    ctl, others = (re.findall(r"^\| (\d+) \|(.*)\|$", table, re.M)
+                   for table in section.split("\n## ")[0].split("| code |")[1:])
+    for program, rows, column in (("ctl", ctl, 0), ("utl", others, 0), ("snap", others, 0),
+                                  ("wal", others, 1)):
+        page = Path(ROOT, f"doc/man/etcd-{program}.1.scd.in").read_text()
+        codes = {code for code, cells in rows if cells.split("|")[column].strip()}
+        expect(codes - set(re.findall(r"^\*(\d+)\*$", page, re.M)), set(), program)
+        expect_in("128", codes)
+
+
 def add(tap):
+    tap.case("the man pages list the exit codes", man_pages_list_the_exit_codes)
     for program in ("etcd-ctl", "etcd-utl", "etcd-wal", "etcd-snap"):
         tap.case(f"{program}: help fits the columns and has examples", help_has_examples, program)
     tap.case("etcd-server: help fits a terminal, and is complete in a pipe",

@@ -74,6 +74,7 @@ def running(site, page):
     after = voters(site)
     expect([after[name] == before[name] for name in "abc"], [True, True, False], "kept IDs")
     make_unattended(site, C)
+    site.run(checked(page.block("Defragmenting a stopped member")), C)
     expect_greeting(site, C)
     expect(site.run(f"curl -s http://{C}:2381/livez"), "ok\n")
     with Page("monitoring") as monitoring:

@@ -11,6 +11,7 @@ import following
 import guards
 import harness
 import hazards
+import interactive
 import killed_lock
 import top
 import vocabulary
@@ -29,6 +30,6 @@ elif harness.LONG:
     for name in EVERYDAY_JOBS:
         bats.add_file(tap, f"{HERE}/{name}.bats", prefix="upstream: ", SERVER_PROGRAM=upstream())
 for module in (guards, contract, hazards, following, killed_lock, descriptors, deliver, doctor, top,
-               vocabulary):
+               vocabulary, interactive):
     module.add(tap)
 harness.main(tap)
