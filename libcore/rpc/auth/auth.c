@@ -491,7 +491,7 @@ static void try_root_hash(struct rpc_call *c)
 }
 
 /* Without a password, the client's hash is stored. An empty hash matches no password, on upstream's
- * members too. */
+ * members too. Programs add root with it if root is never to log in. */
 static void set_password(struct rpc_call *c, const char *user)
 {
     struct password_job *j = c->state;
@@ -502,6 +502,8 @@ static void set_password(struct rpc_call *c, const char *user)
         propose_password(c);
     } else if (**hash_field(j) != '\0') {
         try_root_hash(c);
+    } else if (adds_user(j)) {
+        propose_password(c);
     } else {
         refuse_empty_root(c);
     }

@@ -44,8 +44,7 @@ def an_empty_password_does_not_log_in(folder: str) -> None:
     with Api(Member(folder, CHEAP).start()) as api:
         api.must("UserAdd", (1, "bob"))
         api.must("UserAdd", (1, "old"), (4, encoded(EMPTY_HASH)))
-        refusals = [api.auth("UserAdd", (1, "root"), *more)
-                    for more in ((), ((4, encoded(EMPTY_HASH)),))]
+        refusals = [api.auth("UserAdd", (1, "root"), (4, encoded(EMPTY_HASH)))]
         if refusals[0].status == OK:
             api.must("UserDelete", (1, "root"))
         api.enable()
@@ -57,6 +56,19 @@ def an_empty_password_does_not_log_in(folder: str) -> None:
             expect_in("root cannot have an empty password", refusal.text)
         api.must("UserChangePassword", (1, "root"), (3, encoded(KNOWN_HASH)))
         expect([api.try_login("root", text).status for text in ("", "U*U")], [WRONG_PASSWORD, OK])
+
+
+def a_root_that_is_added_without_a_password_cannot_log_in(folder: str) -> None:
+    """As pgEdge's control plane does it, which gives the role root to other users."""
+    with Api(Member(folder, CHEAP).start()) as api:
+        for user in (((1, "root"),), ((1, "admin"), (2, "secret"))):
+            api.must("UserAdd", *user)
+            api.must("UserGrantRole", user[0], (2, "root"))
+        api.must("AuthEnable")
+        expect(api.try_login("root", "").status, WRONG_PASSWORD)
+        api.token = api.login("admin", "secret")
+        api.must("UserChangePassword", (1, "root"), (2, "new"))
+        expect(api.try_login("root", "new").status, OK)
 
 
 def root_can_replace_an_empty_password(folder: str) -> None:
@@ -126,7 +138,8 @@ def the_tool_stores_a_whole_line_or_nothing(folder):
 def register(tap):
     for case in (a_given_hash_is_stored_or_refused, a_user_without_a_password_gets_none,
                  a_longer_password_is_wrong_unless_it_may_have_been_stored,
-                 the_tool_stores_a_whole_line_or_nothing, an_empty_password_does_not_log_in):
+                 the_tool_stores_a_whole_line_or_nothing, an_empty_password_does_not_log_in,
+                 a_root_that_is_added_without_a_password_cannot_log_in):
         tap.case("passwords: " + case.__name__.replace("_", " "), case)
     tap.long_case("passwords: root can replace an empty password",
                   root_can_replace_an_empty_password)
