@@ -6,6 +6,7 @@
 #include "net/source.h"
 #include "os/clock.h"
 #include "peer/server_int.h"
+#include "tls/tls.h"
 
 enum {
     TIMEOUT_DEFAULT_MS = 5000,
@@ -25,6 +26,15 @@ bool peer__post(struct peer_transport *t, struct task *task)
 uint64_t peer__mono_ns(void)
 {
     return os_clock.mono_ns(os_clock.arg);
+}
+
+uint64_t peer__renewals(const struct peer_transport *t)
+{
+    uint64_t count = tls_context_renewals(t->opts.dial_tls);
+    for (size_t i = 0; i < t->opts.listener_count; i++) {
+        count += tls_context_renewals(t->acceptors[i].of.tls);
+    }
+    return count;
 }
 
 void peer__id_text(uint64_t id, char out[PEER_ID_TEXT_BYTES])

@@ -28,6 +28,8 @@ enum {
 
 #define PEER_PROMISE_HEADER "X-Etcd-C-Proposals"
 #define PEER_PROMISE        "in-term"
+/* On the request for a stream: the sender has a new certificate. */
+#define PEER_RENEWED_HEADER "X-Etcd-C-Renewed"
 
 /* One connection of a reader. */
 struct peer_inlet {
@@ -38,6 +40,7 @@ struct peer_inlet {
     uint64_t woke_ns; /* when it was first heard after its silence; 0: not yet */
     bool streaming;
     bool paused;
+    bool replaced; /* it became the former stream without having fallen silent */
 };
 
 /* The stream on which this member reads from a peer. The reader dials. */
@@ -48,8 +51,11 @@ struct peer_reader {
     struct peer_inlet inlets[2];
     struct peer_inlet *current; /* has no link between dials */
     /* A stream that fell silent. A peer that was only paused writes to it until it has seen the new
-     * dial, so it is read until the peer ends it, or it is silent beside a working successor. */
+     * dial, so it is read until the peer ends it, or it is silent beside a working successor.
+     * With a link that is not streaming, it is instead the dial that will replace `current`. */
     struct peer_inlet *former;
+    uint64_t renewals;     /* peer__renewals() at the last dial */
+    bool peer_renewed;     /* the peer has got a new certificate since then */
     struct backoff pauses; /* between dials */
     size_t url_index;
     size_t proven_index;  /* of the URL of its last stream */
@@ -164,6 +170,8 @@ struct peer_transport {
 /* Posts a task to the peer thread. Returns false, and does nothing, after the stop. Any thread. */
 bool peer__post(struct peer_transport *t, struct task *task);
 uint64_t peer__mono_ns(void);
+/* Returns a number that grows whenever this member gets a new certificate for its peers. */
+uint64_t peer__renewals(const struct peer_transport *t);
 
 /* Fills the headers that identify this member and one more; returns their count. */
 size_t peer__fields(struct peer_transport *t, const char *name, const char *value,

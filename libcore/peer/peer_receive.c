@@ -159,12 +159,39 @@ static void dial_again(struct peer_reader *r, int rc, const char *why)
     loop_timer_start(r->timer, is_reset(rc) ? RESET_REDIAL_MS : backoff_next_ms(&r->pauses), 0);
 }
 
+static int dial(struct peer_inlet *in, struct errmsg *em);
+
+/* A stream ends abruptly, and loses messages, when the CA of either side's certificate is removed.
+ * So it is replaced as soon as a side has a new certificate, and is read until the peer ends it. */
+static void renew(struct peer_reader *r)
+{
+    struct errmsg em;
+    if (!peer__reader_is_up(r) || r->former->link != NULL) return;
+    if (!r->peer_renewed && r->renewals == peer__renewals(r->member->t)) return;
+    if (dial(r->former, &em) < 0) hang_up(r->former);
+}
+
+static void swap_inlets(struct peer_reader *r)
+{
+    struct peer_inlet *in = r->current;
+    r->current = r->former;
+    r->former = in;
+}
+
+static bool dials_successor(const struct peer_reader *r)
+{
+    return r->former->link != NULL && !r->former->streaming;
+}
+
 static void stream_lost(struct peer_inlet *in, int rc, const char *why)
 {
     struct peer_reader *r = in->reader;
     peer__inbox_flush(r->member->t);
+    /* The peer ends a stream when it accepts the successor. */
+    if (in == r->current && dials_successor(r)) swap_inlets(r);
     if (in == r->current) dial_again(r, rc, why);
     hang_up(in);
+    renew(r);
 }
 
 static void stream_silent(struct peer_inlet *in)
@@ -172,8 +199,7 @@ static void stream_silent(struct peer_inlet *in)
     struct peer_reader *r = in->reader;
     if (in == r->current) {
         hang_up(r->former);
-        r->current = r->former;
-        r->former = in;
+        swap_inlets(r);
         dial_again(r, E_DEADLINE_EXCEEDED, "i/o timeout");
     } else if (r->current->streaming) {
         hang_up(in);
@@ -282,6 +308,10 @@ static void on_done(void *arg, const struct peer_response *resp)
     struct errmsg em;
     peer__refusal(r->member, resp, 410, &em);
     log_refusal(r, resp, em.text);
+    if (in != r->current) { /* the old stream stays */
+        hang_up(in);
+        return;
+    }
     const bool foreign = is_foreign(resp, em.text);
     note_foreign(r->member, foreign);
     /* A failed dial changes nothing, because the member in the minority exits. */
@@ -300,6 +330,10 @@ static void on_streaming(void *arg)
     in->decoder.from = m->id;
     in->decoder.to = m->t->opts.id;
     in->streaming = true;
+    if (in != r->current) {
+        swap_inlets(r);
+        r->former->replaced = true;
+    }
     peer__link_deadline(in->link, 0);
     if (r->former->streaming) regulate(r->former);
     r->reset_dials = 0;
@@ -317,7 +351,7 @@ static void on_streaming(void *arg)
 /* Returns true while a stream that had fallen silent delivers what has waited in it. */
 static bool in_backlog(struct peer_inlet *in)
 {
-    if (in == in->reader->current) return false;
+    if (in == in->reader->current || in->replaced) return false;
     if (in->woke_ns == 0) in->woke_ns = peer__mono_ns();
     return peer__mono_ns() - in->woke_ns < BACKLOG_MS * UINT64_C(1000000);
 }
@@ -355,32 +389,40 @@ static void on_read_done(void *arg)
     struct peer_inlet *in = arg;
     peer__inbox_flush(in->reader->member->t);
     if (in->streaming) regulate(in);
+    renew(in->reader);
 }
 
-static int dial(struct peer_reader *r, struct errmsg *em)
+static int dial(struct peer_inlet *in, struct errmsg *em)
 {
     static const struct peer_link_handler EVENTS = {
         .done = on_done, .streaming = on_streaming, .piece = on_piece, .read_done = on_read_done};
+    struct peer_reader *r = in->reader;
     struct peer_transport *t = r->member->t;
+    const uint64_t renewals = peer__renewals(t);
+    const bool renewed = renewals != r->renewals;
+    r->renewals = renewals;
+    r->peer_renewed = false;
     char url[PEER_URL_BYTES_MAX];
     peer__member_url(r->member, r->url_index, url);
-    int rc = peer__link_open(&t->dialer, url, &EVENTS, r->current, &r->current->link, em);
+    int rc = peer__link_open(&t->dialer, url, &EVENTS, in, &in->link, em);
     if (rc < 0) return rc;
     char path[PATH_BYTES_MAX];
     (void)snprintf(path, sizeof path, "/raft/stream/%s/%s",
                    r->kind == PEER_STREAM_MSGAPP ? "msgapp" : "message", t->id_text);
     char to[PEER_ID_TEXT_BYTES];
     peer__id_text(r->member->id, to);
-    struct http1_field fields[PEER_FIELDS_MAX + 1];
+    struct http1_field fields[PEER_FIELDS_MAX + 2];
     size_t count = peer__fields(t, PEER_TO_HEADER, to, fields);
     if (r->kind == PEER_STREAM_MESSAGE && t->opts.handler.on_promise != NULL) {
         fields[count++] =
             (struct http1_field){bytes_str(PEER_PROMISE_HEADER), bytes_str(PEER_PROMISE)};
     }
+    if (renewed)
+        fields[count++] = (struct http1_field){bytes_str(PEER_RENEWED_HEADER), bytes_str("true")};
     const struct http1_request_head head = {
         .method = "GET", .target = path, .fields = fields, .field_count = count};
-    peer__link_deadline(r->current->link, t->opts.dial_timeout_ms + t->opts.read_timeout_ms);
-    return peer__link_request(r->current->link, head);
+    peer__link_deadline(in->link, t->opts.dial_timeout_ms + t->opts.read_timeout_ms);
+    return peer__link_request(in->link, head);
 }
 
 static void on_timer(void *arg)
@@ -388,7 +430,7 @@ static void on_timer(void *arg)
     struct peer_reader *r = arg;
     ASSERT(r->current->link == NULL);
     struct errmsg em;
-    int rc = dial(r, &em);
+    int rc = dial(r->current, &em);
     if (rc < 0) dial_failed(r, rc, em.text);
 }
 

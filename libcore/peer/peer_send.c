@@ -88,6 +88,8 @@ void peer__writer_attach(struct peer_member *m, enum peer_stream kind, struct pe
     c->writer = w;
     const struct bytes promise = http1_request_get(c->req, PEER_PROMISE_HEADER);
     set_promised(w, kind == PEER_STREAM_MESSAGE && bytes_eq(promise, bytes_str(PEER_PROMISE)));
+    if (http1_request_get(c->req, PEER_RENEWED_HEADER).len > 0)
+        m->readers[kind].peer_renewed = true;
     peer__reader_hurry(&m->readers[kind]);
     peer__activate(m);
     log_writer(w, LOG_INFO, "established TCP streaming connection with remote peer");

@@ -60,6 +60,9 @@ void tls_context_free(struct tls_context *t);
  * Errors: E_CONFIG, E_NOENT, E_ACCES, E_NOMEM, ... */
 int tls_context_load(struct tls_context *t, struct errmsg *em);
 
+/* Returns how often a load has replaced our certificate by another; 0 for NULL. Any thread. */
+uint64_t tls_context_renewals(const struct tls_context *t);
+
 /* Verifies the certificate of `other` as a handshake of `t` would, but ignores the names. Also
  * returns 0 if `other` has no certificate or `t` does not verify. Any thread.
  * Errors: E_NOTFOUND no usable CA of `t` has issued the certificate, and E_PROTO any other fault of

@@ -275,6 +275,7 @@ static struct tls_files *swap_files(struct tls_context *t, struct tls_files *f)
     struct tls_files *old = t->files;
     t->files = f;
     f->serial = atomic_fetch_add(&t->serial, 1) + 1;
+    if (old != NULL && !same_certificates(f->chain, old->chain)) atomic_fetch_add(&t->renewals, 1);
     mutex_unlock(&t->mutex);
     return old;
 }
@@ -298,6 +299,11 @@ int tls_context_load(struct tls_context *t, struct errmsg *em)
     tls__files_unref(f);
     tls__files_unref(old);
     return rc;
+}
+
+uint64_t tls_context_renewals(const struct tls_context *t)
+{
+    return t == NULL ? 0 : atomic_load(&t->renewals);
 }
 
 int tls__files_get(struct tls_context *t, struct tls_files **out, struct errmsg *em)

@@ -34,7 +34,8 @@ struct tls_files {
 struct tls_context {
     struct tls_opts opts;
     _Atomic uint64_t serial; /* of `files` */
-    struct mutex mutex;      /* guards the rest */
+    _Atomic uint64_t renewals;
+    struct mutex mutex; /* guards the rest */
     struct tls_files *files;
     struct list connected; /* of struct tls_client */
     struct tls_client_table recent;

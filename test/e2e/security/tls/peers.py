@@ -165,11 +165,10 @@ def a_member_with_a_foreign_name_is_told_why(folder):
 
 
 class Load:
-    """Writes through the JSON gateway on a new connection each time. Any failure is an error,
-    except for a timeout once `may_time_out` is set."""
+    """Writes through the JSON gateway on a new connection each time; any failure is an error."""
 
     def __init__(self, cluster, context):
-        self.context, self.done, self.may_time_out = context, 0, False
+        self.context, self.done = context, 0
         self.stopping = threading.Event()
         self.pool = concurrent.futures.ThreadPoolExecutor(1)
         self.work = self.pool.submit(self.write, cluster)
@@ -180,9 +179,7 @@ class Load:
             with connect(cluster[self.done % 3].port, self.context) as connection:
                 connection.sendall(f"POST /v3/kv/put HTTP/1.0\r\nContent-Length: {len(body)}\r\n"
                                    f"\r\n{body}".encode())
-                response = read_to_end(connection)
-            if not (self.may_time_out and b"timed out" in response):
-                expect_in(b"200 OK", response)
+                expect_in(b"200 OK", read_to_end(connection))
             self.done += 1
 
     def progress(self):
@@ -195,6 +192,30 @@ class Load:
         self.work.result()
 
 
+def streams_read(cluster) -> int:
+    return sum("stream-reader-type" in event for member in cluster.members
+               for event in member.logged("established TCP streaming"))
+
+
+def renew(cluster, member) -> None:
+    """Waits until the member's four streams in each direction have been replaced."""
+    goal = streams_read(cluster) + 8
+    member.install(identity(member.name, by="next"))
+    member.reload()
+    until(lambda: streams_read(cluster) >= goal, f"new streams of {member}")
+
+
+def a_refused_certificate_ends_no_stream(folder: str) -> None:
+    cluster = SecureCluster(folder).start()
+    expect_replication(cluster)
+    until(lambda: streams_read(cluster) >= 12, "all streams")
+    cluster[0].install(identity(cluster[0].name, by="next"))
+    cluster[0].reload()
+    until(lambda: cluster[0].logged("failed to open a stream"), "the refusal")
+    cluster[1].ctl("put", "k", "v")
+    expect([member.logged("lost TCP streaming") for member in cluster.members], [[]] * 3)
+
+
 def rotate(cluster, load, both):
     """The three steps of doc/security.md."""
     for member in cluster.members:
@@ -202,20 +223,18 @@ def rotate(cluster, load, both):
         member.reload()
     load.progress()
     for member in cluster.members:
-        member.install(identity(member.name, by="next"))
-        member.reload()
+        renew(cluster, member)
     load.context = client_context(identity("client", by="next"), both)
     load.progress()
-    load.may_time_out = True  # a write can be lost with the connections of the old CA
     for member in cluster.members:
         write(member.ca, read(authority("next").cert))
         member.reload()
     load.progress()
 
 
-def a_ca_is_rotated_under_load(folder, programs=(None, None, None)):
+def a_ca_is_rotated_under_load(folder):
     both = write(f"{folder}/both.crt", read(authority().cert) + read(authority("next").cert))
-    cluster = SecureCluster(folder, "--election-timeout=3000", programs=programs).start()
+    cluster = SecureCluster(folder, "--election-timeout=3000").start()
     expect_replication(cluster)
     term = cluster.leader().status()["raftTerm"]
     load = Load(cluster, client_context(identity(), both))
@@ -228,7 +247,6 @@ def a_ca_is_rotated_under_load(folder, programs=(None, None, None)):
         expect([served(port, client_context(identity(), both))
                 for port in (member.port, member.peer_port)], [False, False], "the old CA")
     expect(cluster.leader().status()["raftTerm"], term)
-    expect(any(m.logged("closing a connection whose CA is no") for m in cluster.members), True)
     follower = cluster.followers()[0]
     follower.kill()  # its peers must now connect with the new certificates
     expect_replication(cluster.start())
@@ -265,6 +283,8 @@ def register(tap):
     tap.long_case("cluster: a wiped member rejoins, with auth", a_wiped_member_rejoins)
     tap.long_case("cluster: learners join as with kubeadm", kubeadm_cluster)
     tap.long_case("cluster: a CA is rotated under load", a_ca_is_rotated_under_load)
+    tap.long_case("cluster: a refused certificate ends no stream",
+                  a_refused_certificate_ends_no_stream)
     tap.long_case("cluster: TLS is turned on while it runs",
                   peer_tls_is_turned_on_in_a_running_cluster)
     tap.long_case("mixed: we join upstream", mixed_with_upstream, (False, True, True))
