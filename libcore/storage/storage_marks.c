@@ -64,11 +64,10 @@ static struct health_marks read_marks(const struct storage *s)
 }
 
 /* Before its first leader, a member can have marks of its own only as an emptied one or as a sole
- * founder. The WAL of an emptied one that joins may still be empty. */
+ * founder. The WAL of an emptied one that joins may still be empty. `out` has what was read. */
 static int open_marks(const struct storage *s, const struct storage_loaded *store,
                       const struct node_raft *raft, struct health_marks *out, struct errmsg *em)
 {
-    *out = read_marks(s);
     const bool emptied = snap_marker_exists(s->opts->disk, s->dir->member, SNAP_MARKER_EMPTIED);
     if (emptied && out->divergence == HEALTH_NOT_DIVERGED)
         out->divergence = HEALTH_DIVERGED_EMPTIED;
@@ -85,11 +84,21 @@ static int open_marks(const struct storage *s, const struct storage_loaded *stor
     return snap_markers_end(s->opts->disk, s->dir->member, SNAP_AT_NEW_WAL, em);
 }
 
+/* The first start on a raised store finishes the compaction that reveals the raise. Until the first
+ * leader, only the marks of that start tell: it has saved the origin, and no time of a restore. */
+static bool was_found_raised(struct health_marks earlier, uint64_t origin)
+{
+    return earlier.lineage.origin == origin && earlier.lineage.branch == 0 &&
+           earlier.restored_ms == 0;
+}
+
 int storage_open_marks(const struct storage *s, const struct storage_loaded *store,
                        struct node_raft *raft, struct errmsg *em)
 {
     const struct membership *members = store->state->members;
+    const struct health_marks earlier = read_marks(s);
     struct health_lineage_start start = {
+        .marks = earlier,
         .had_others = membership_count(members) + membership_removed_count(members) > 1,
         .forced = store->forced && !store->fresh, /* an empty directory has nothing to force */
         .listens = store->listens,
@@ -101,6 +110,7 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
     if (rc == 0 && node_raft_past(raft) == HEALTH_PAST_BEGINNING)
         rc = find_origin(store, &start, em);
     if (rc < 0) return rc;
+    start.raised |= start.restored && was_found_raised(earlier, start.origin);
     node_raft_start_lineage(raft, &start);
     /* The origin must be durable before a leader commits. The raft actor repeats a failed save,
      * and reports its error. */

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster import QUICK_ELECTIONS, Cluster, ClusterMember, upstream
 from corrections import corrects, judge
-from divergence import backup, restore, utl
+from divergence import backup, restore, start_alone, utl
 from harness import DEADLINE_S, Tap, expect, until
 from recovery import LAX
 
@@ -74,6 +74,20 @@ def not_after_a_raise(folder: str) -> None:
     expect(is_canceled(member.start()), True, "after a restore of the next backup")
 
 
+def a_restart_before_the_first_leader(folder: str) -> None:
+    """The first start finishes the compaction by which it has recognized a raise."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, size=2).start()
+    first = cluster[0]
+    first.insist("put", "a", "old")
+    path = backup(first)
+    for flags, canceled in ((("--bump-revision=1000", "--mark-compacted"), False), ((), True)):
+        for member in cluster.members:
+            restore(member, path, *flags)
+        for member in cluster.members:
+            start_alone(member)
+        expect(is_canceled(cluster.start()[0]), canceled, f"after a restore with {flags}")
+
+
 def far_ahead_in_any_cluster(folder: str) -> None:
     member = Cluster(folder, size=1).start()[0]
     expect(is_canceled(member), False, "a near future")
@@ -101,6 +115,8 @@ def register(tap: Tap) -> None:
     for case in (after_a_restore_that_was_not_raised, only_for_an_hour, not_after_a_raise,
                  far_ahead_in_any_cluster):
         tap.case(f"abandoned watches: {case.__name__.replace('_', ' ')}", case)
+    tap.long_case("abandoned watches: a restart before the first leader",
+                  a_restart_before_the_first_leader)
     tap.long_case("abandoned watches: restored by upstream", restored_by_upstream, (), True)
     tap.long_case("abandoned watches: raised by upstream", restored_by_upstream,
                   (f"--bump-revision={FAR}", "--mark-compacted"), False)
