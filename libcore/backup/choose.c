@@ -408,16 +408,8 @@ static bool is_newer(const struct backup_entry *e, const struct backup_entry *ot
     return e->manifest.taken.time_ms > other->manifest.taken.time_ms;
 }
 
-/* A copy may have lost the times of its files, which the names of backups keep. */
-static bool is_written_before(const struct backup_dir *d, const char *a, const char *b)
-{
-    int64_t sequence = 0;
-    if (backup_name_suffix(a, &sequence) != NULL && backup_name_suffix(b, &sequence) != NULL)
-        return strcmp(a, b) < 0;
-    return backup_loose_time_ms(d, a) < backup_loose_time_ms(d, b);
-}
-
-/* Returns 1 if a file without a manifest is later than `newest`, which may be NULL. */
+/* Returns 1 if a backup without a manifest is later than `newest`, which may be NULL. Other
+ * snapshots do not count, since a copy of the directory may have made an old one look new. */
 static int name_later_file(const struct backup_dir *d, const struct backup_entry *newest,
                            struct wal_path *out, struct errmsg *em)
 {
@@ -426,7 +418,9 @@ static int name_later_file(const struct backup_dir *d, const struct backup_entry
     int rc = wal_fs_list(d->disk, d->alloc, d->path, &names, em);
     for (size_t i = 0; i < names.count; i++) {
         const char *name = names.v[i];
-        if (is_later_loose(d, name, newest) && (last == NULL || !is_written_before(d, name, last)))
+        int64_t sequence = 0;
+        if (backup_name_suffix(name, &sequence) != NULL && is_later_loose(d, name, newest) &&
+            (last == NULL || strcmp(name, last) > 0))
             last = name;
     }
     const bool found = last != NULL;

@@ -39,8 +39,10 @@ def a_newer_file_of_snapshot_save_is_named_and_verified(folder):
     expect_in(f"{saved}: ok", run("etcd-snap", "verify", backups).stdout)
     os.truncate(saved, 10000)
     expect_in(f"{saved}: corrupt", run("etcd-snap", "verify", backups, status=3).stdout)
-    refused(1, saved, *STATUS, backups)
     os.remove(saved)
+    os.utime(f"{backups}/old.db")  # as after a copy that does not keep the times
+    os.truncate(newest, 100)
+    refused(1, newest, *STATUS, backups)
     os.truncate(f"{backups}/old.db", 0)
     expect_in("old.db: corrupt", run("etcd-snap", "verify", backups, status=3).stdout)
 
