@@ -251,6 +251,17 @@ static int read_dest_revision(struct mirror *m)
     return rc;
 }
 
+/* A restore may have changed the destination's ID, by which the next run knows the checkpoint. */
+static int copy_again(struct mirror *m)
+{
+    struct key_pager dest = mirror_keys(m, true, 0);
+    int rc = compares(m->v) ? key_pager_peek(&dest, m->em) : 0;
+    if (rc < 0) return rc;
+    m->dest_id = dest.cluster_id;
+    rc = check_overlap(m);
+    return rc < 0 ? rc : mirror_copy(m, compares(m->v));
+}
+
 static int follow_for_ever(struct mirror *m)
 {
     int rc = 0;
@@ -266,9 +277,9 @@ static int follow_for_ever(struct mirror *m)
             ctl_forget_error(m->ctl, m->em);
             m->revision = 0;
             m->copying = true;
-            rc = check_overlap(m);
+            rc = 0;
         }
-        if (rc == 0 && m->copying) rc = mirror_copy(m, compares(m->v));
+        if (rc == 0 && m->copying) rc = copy_again(m);
     }
     return rc;
 }

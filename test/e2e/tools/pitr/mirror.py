@@ -519,30 +519,34 @@ def a_twin_of_the_source_is_another_cluster(folder):
 
 
 def a_restored_destination_is_copied_again(folder):
-    """The restore keeps the cluster ID, and raises the revision."""
+    """The first restore keeps the cluster ID, and the second changes it."""
     p = Pair(folder)
     put(p.source, "old")
     p.once(p.checkpoint)
     p.dest.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
 
-    def restore():
+    def restore(*flags):
         url = f"http://127.0.0.1:{p.dest.peer_port}"
         p.dest.kill()
         shutil.rmtree(p.dest.data)
         run("etcd-utl", "snapshot", "restore", f"{folder}/backups", f"--data-dir={p.dest.data}",
             f"--name={p.dest.name}", f"--initial-cluster={p.dest.name}={url}",
-            f"--initial-advertise-peer-urls={url}", "--initial-cluster-token=etcd-cluster")
+            f"--initial-advertise-peer-urls={url}", *flags)
         p.dest.start()
 
     put(p.source, "lost")
     p.once(p.checkpoint)
-    restore()
-    Background(*p.command(p.checkpoint))
+    restore("--initial-cluster-token=etcd-cluster")
+    mirror = Background(*p.command(p.checkpoint))
     p.wait_for({"old": "v", "lost": "v"})
     last = put(p.source, "lost again")
     until(lambda: p.saved()["revision"] == last, "the checkpoint")
+    old_id = p.saved()["dest_cluster_id"]
     restore()
     p.wait_for(values(p.source))
+    until(lambda: p.saved()["dest_cluster_id"] != old_id, "the checkpoint has the new ID")
+    mirror.stop()
+    p.once(p.checkpoint)
 
 
 def a_member_that_missed_a_restore_causes_no_copy(folder):
