@@ -102,12 +102,12 @@ static const char *chosen_editor(void)
 }
 
 /* The variable is a command line, such as "code --wait". The path is an argument of the shell, so
- * that no key becomes code. */
+ * that no key becomes code. The shell must outlive a Ctrl-C that the editor survives. */
 static int run_editor(const struct edit *e, struct errmsg *em)
 {
     const char *editor = chosen_editor();
     struct bytes words[] = {bytes_str("/bin/sh"), bytes_str("-c"),
-                            ctl_format(e->ctl, "%s \"$@\"", editor), bytes_str("sh"),
+                            ctl_format(e->ctl, "trap : INT; %s \"$@\"", editor), bytes_str("sh"),
                             bytes_str(e->path)};
     const struct cli_words command = {words, sizeof words / sizeof *words};
     const struct child_streams streams = {.in = STDIN_FILENO, .out = -1, .err = -1};

@@ -61,7 +61,8 @@ stays_with() {
 }
 
 @test "edit: Ctrl-C belongs to the editor" {
-    VISUAL='kill -INT $PPID; echo new >' run -0 env --default-signal=INT etcd-ctl edit /e/typed
+    TMPDIR=$PWD VISUAL='kill -INT $PPID $$; echo new >' \
+        run -0 env --default-signal=INT etcd-ctl edit /e/typed
     assert_equal "$(stored /e/typed)" new.
 }
 
