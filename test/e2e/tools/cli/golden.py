@@ -51,7 +51,6 @@ PATTERNS = {
     "TERM": rb"\d+", "NUM": rb"\d+", "HEX": rb"[0-9a-f]+", "SP": rb" +", "ANY": rb".*?",
     "DUR": rb"(?:\d+h)?(?:\d+m)?[0-9.]+(?:ns|\xc2\xb5s|ms|s)", "SIZE": rb"[0-9.]+ (?:[kMGTPE]?B)",
     "TIME": rb"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d", "CTL": rb"(?:etcdctl|etcd-ctl)", "UTL": rb"(?:etcdutl|etcd-utl)",
-    "HINT": rb"Usage:(?s:.*)" if ON_UPSTREAM else rb"Run '[a-z -]+ --help' for usage\.",
     "VERSION": rb"3\.7\.5",
 }
 UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -59,6 +58,7 @@ UNVERIFIED.check_hostname, UNVERIFIED.verify_mode = False, ssl.CERT_NONE
 OPENER = urllib.request.build_opener(urllib.request.HTTPSHandler(context=UNVERIFIED))
 LOG_LINES = rb'(?:(?:\{"level":|stty: |\d{4}-\d\d-\d\dT\S+\t(?:debug|info|warn|error)\t).*\n)*'
 LINES = rb"(?s:.*)"
+HINT = rb"Usage:\n(?s:.*)" if ON_UPSTREAM else rb"Run '[a-z -]+ --help' for usage\.\n"
 NAME = re.compile(rb"\{([A-Z][A-Z0-9]*)\}")
 
 
@@ -423,6 +423,8 @@ def stream_pattern(world, lines):
             out += LOG_LINES
         elif text == "{LINES}":
             out += LINES
+        elif text == "{HINT}":
+            out += HINT
         else:
             out += line_pattern(world, decode(text)) + (b"" if unfinished else b"\n")
     return out
