@@ -44,11 +44,11 @@ struct cli_synonym {
 };
 
 struct cli_program {
-    const char *name;               /* as the user called it */
-    const struct cli_command *root; /* its subs are the commands, in the order of suggestions */
+    const char *name;                   /* as the user called it */
+    const struct cli_command *root;     /* its subs are the commands, in the order of suggestions */
     const struct cli_synonym *synonyms; /* suggested in place of similar names */
     size_t synonym_count;
-    const char *const *groups;      /* headings of help, one a group; the order of help */
+    const char *const *groups; /* headings of help, one a group; the order of help */
     size_t group_count;
     const struct cli_flag *rows; /* flags of every command */
     size_t row_count;

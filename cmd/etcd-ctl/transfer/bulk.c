@@ -196,6 +196,15 @@ int bulk_check_format(const struct ctl *ctl, struct errmsg *em)
 
 /* --- the command ------------------------------------------------------------------------------ */
 
+static int check_output(const struct bulk_opts *o, const struct ctl *ctl, struct errmsg *em)
+{
+    const bool only_lists = o->plan.dry_run && !o->plan.compares;
+    if (o->shows_values) return change_check_patch(ctl, &o->plan, em);
+    if (only_lists && ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
+        return cli_fail(em, CLI_BAD_FEATURE, "`--dry-run` supports the formats simple and jsonl");
+    return bulk_check_format(ctl, em);
+}
+
 static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struct errmsg *em)
 {
     const struct plan_rules *r = &b->o->plan;
@@ -209,13 +218,10 @@ static int prepare(struct bulk *b, struct ctl *ctl, struct cli_call *call, struc
         status = ctl_connect(ctl, call, em);
     }
     if (status != CLI_OK && streams(r)) tell_position(b, &ctl->err);
-    if (status == CLI_OK && b->o->shows_values) status = change_check_patch(ctl, r, em);
     if (status != CLI_OK) return status;
-    if (only_lists && ctl->printer.format != CLI_SIMPLE && ctl->printer.format != CLI_JSONL)
-        return cli_fail(em, CLI_BAD_FEATURE, "`--dry-run` supports the formats simple and jsonl");
     const struct key_pager stored = {.ctl = ctl, .prefix = r->prefix};
     const struct exclude_scope scope = {b->o->dir, r->prefix, r->deletes ? &stored : NULL};
-    status = bulk_check_format(ctl, em);
+    status = check_output(b->o, ctl, em);
     return status == CLI_OK ? exclude_check(&r->filter, &scope, em) : status;
 }
 
