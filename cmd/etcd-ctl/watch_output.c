@@ -32,7 +32,7 @@ static int run_commands(struct watch_output *o, const struct watch_delivery *d,
     for (size_t i = 0; command->count > 0 && i < r->n_events && status == CLI_OK; i++) {
         status = watch_run(o->ctl, command, r->events[i]);
         if (status != CLI_OK || !watch_ends_revision(r, i)) continue;
-        follow_mark_event(&o->resume.mark, r->events[i]);
+        follow_mark_events(&o->resume.mark, r->events, i + 1);
         status = save(o, d, revision_of(r->events[i]), em);
     }
     return status;
@@ -57,7 +57,7 @@ static int deliver(struct watch_output *o, const struct watch_delivery *d,
     if (status == CLI_OK && d->prints) status = print_response(o->ctl, r, d->is_notice, em);
     if (status == CLI_OK) status = run_commands(o, d, r, em);
     if (status != CLI_OK) return status;
-    if (r->n_events > 0) follow_mark_event(&o->resume.mark, r->events[r->n_events - 1]);
+    follow_mark_events(&o->resume.mark, r->events, r->n_events);
     return save(o, d, d->position, em);
 }
 

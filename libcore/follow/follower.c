@@ -247,8 +247,7 @@ static int take_response(struct follower *f, struct errmsg *em)
     } else if (r->header->revision > f->known) {
         f->known = r->header->revision;
     }
-    if (rc == 0 && f->gap == FOLLOW_NO_GAP && r->n_events > 0)
-        follow_mark_event(&f->mark, r->events[r->n_events - 1]);
+    if (rc == 0 && f->gap == FOLLOW_NO_GAP) follow_mark_events(&f->mark, r->events, r->n_events);
     if (rc == 0) return f->gap == FOLLOW_NO_GAP ? 0 : E_FUTURE_REV;
     f->gap = FOLLOW_NO_GAP;
     f->response = NULL;

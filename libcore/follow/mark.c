@@ -50,10 +50,21 @@ void follow_mark_set(struct follow_mark *m, const struct pb_kv *kv, bool deleted
     memcpy(m->key, kv->key.data, kv->key.len);
 }
 
-void follow_mark_event(struct follow_mark *m, const Mvccpb__Event *event)
+/* Returns whether one of the last events is of the same key and revision as `kv`. */
+static bool repeats(const struct pb_kv *kv, Mvccpb__Event *const *events, size_t count)
 {
-    const struct pb_kv kv = pair_of(event->kv);
-    follow_mark_set(m, &kv, event->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
+    while (count > 0 && events[--count]->kv->mod_revision == kv->mod_revision) {
+        if (bytes_eq(pair_of(events[count]->kv).key, kv->key)) return true;
+    }
+    return false;
+}
+
+void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, size_t count)
+{
+    if (count == 0) return;
+    const struct pb_kv kv = pair_of(events[count - 1]->kv);
+    const bool deleted = events[count - 1]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
+    if (!deleted || !repeats(&kv, events, count - 1)) follow_mark_set(m, &kv, deleted);
 }
 
 /* A put is read at its revision. A deleted key is absent there, and present just before. */

@@ -28,7 +28,10 @@ struct follow_mark {
 /* Sets the mark to a put or deletion of `kv`. For a key above the limit it stays as it is, since an
  * earlier event must be in the history too. */
 void follow_mark_set(struct follow_mark *m, const struct pb_kv *kv, bool deleted);
-void follow_mark_event(struct follow_mark *m, const Mvccpb__Event *event);
+
+/* The same for the last of `count` events, which are whole revisions. The mark also stays if that
+ * event deletes a key which its own transaction has put, since no read may ever show such a key. */
+void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, size_t count);
 
 /* Fills in the read with the number `step`, from 0, which borrows `m`. Returns false if the mark
  * needs no such read. */

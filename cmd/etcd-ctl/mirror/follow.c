@@ -56,7 +56,8 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
     }
     int64_t open = m->revision; /* the revision whose transaction is being filled */
     bool has_put = false;
-    for (size_t i = 0; i < r->n_events && rc == 0; i++) {
+    size_t i = 0;
+    for (; i < r->n_events && rc == 0; i++) {
         const int64_t revision = r->events[i]->kv->mod_revision;
         if (revision != open) rc = flush(f, open, has_put);
         if (rc == 0) rc = mirror_check_event(m, revision);
@@ -67,8 +68,11 @@ static int apply_events(struct following *f, const Etcdserverpb__WatchResponse *
         if (rc == 0) rc = mirror_add(m, r->events[i]);
     }
     if (rc == 0) rc = flush(f, open, has_put);
-    if (rc == 0) m->revision = open;
-    return rc;
+    if (rc < 0) return rc;
+    m->revision = open;
+    follow_mark_events(&m->mark, r->events, i);
+    m->mark_is_unsaved = true;
+    return 0;
 }
 
 /* Describes a source that was restored or replaced. Returns the error. */

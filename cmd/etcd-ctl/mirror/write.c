@@ -96,8 +96,6 @@ int mirror_add(struct mirror *m, const Mvccpb__Event *event)
     const int rc = rename_key(m, &op.key);
     if (rc < 0) return rc;
     m->unleased += !op.deletes && kv.lease != 0;
-    follow_mark_set(&m->mark, &kv, op.deletes);
-    m->mark_is_unsaved = true;
     return writer_add(&m->revisions, &op);
 }
 

@@ -26,7 +26,8 @@ static Mvccpb__KeyValue sample(void)
 static struct follow_mark mark_of(Mvccpb__KeyValue kv, Mvccpb__Event__EventType type)
 {
     struct follow_mark m = {0};
-    follow_mark_event(&m, &(Mvccpb__Event){PB_BASE(mvccpb__event), .type = type, .kv = &kv});
+    Mvccpb__Event *event = &(Mvccpb__Event){PB_BASE(mvccpb__event), .type = type, .kv = &kv};
+    follow_mark_events(&m, &event, 1);
     return m;
 }
 
@@ -85,6 +86,23 @@ static void a_key_above_the_limit_keeps_the_earlier_mark(void **state)
     assert_int_equal(m.revision, 5);
 }
 
+static void a_key_that_one_transaction_puts_and_deletes_keeps_the_earlier_mark(void **state)
+{
+    Mvccpb__KeyValue kvs[] = {sample(), sample(), sample()};
+    Mvccpb__Event *events[] = {&(Mvccpb__Event){PB_BASE(mvccpb__event), .kv = &kvs[0]},
+                               &(Mvccpb__Event){PB_BASE(mvccpb__event), .kv = &kvs[1]},
+                               &(Mvccpb__Event){PB_BASE(mvccpb__event), .kv = &kvs[2]}};
+    struct follow_mark m = {.revision = 5};
+    kvs[1].key = pb_binary(bytes_str("other"));
+    events[2]->type = MVCCPB__EVENT__EVENT_TYPE__DELETE;
+    follow_mark_events(&m, events, 3);
+    assert_int_equal(m.revision, 5);
+    kvs[0].mod_revision--;
+    follow_mark_events(&m, events, 3);
+    assert_int_equal(m.revision, 9);
+    assert_true(m.deleted);
+}
+
 static struct buf text_of(const struct follow_mark *m)
 {
     struct buf text;
@@ -137,6 +155,7 @@ int main(void)
         cmocka_unit_test(a_put_must_be_the_same_in_every_field),
         cmocka_unit_test(a_deleted_key_must_vanish_at_that_revision),
         cmocka_unit_test(a_key_above_the_limit_keeps_the_earlier_mark),
+        cmocka_unit_test(a_key_that_one_transaction_puts_and_deletes_keeps_the_earlier_mark),
         cmocka_unit_test(the_line_gives_the_mark_back),
         cmocka_unit_test(a_changed_or_truncated_file_has_no_mark),
     };
