@@ -382,12 +382,14 @@ def whole_value_looks_cut(folder, column):
 
 
 def whole_env_looks_cut(folder, column):
-    """The same for import --env, unless it reads a file, or double quotes show the end."""
+    """The same for import --env, unless double quotes show the end, or it reads a file that a full
+    disk cannot have left."""
     job = Job(folder, column, {"A": "v" * 3000}, {})
     job.words += ["--env", "--prefix=d/"]
+    with_each_cut(job, [f"#{' ' * 1092}\nA={'v' * 5000}\n"[:4096]])
     expect(ends_at({}, job, input="A=" + "v" * 3000).returncode, 3)
     expect(succeeds(job, input=f'A="{"v" * 3000}"').returncode, 0)
-    job.input.write_text(f"#{' ' * 1092}\nA={'v' * 3000}")  # as long as a page, too
+    job.input.write_text("A=" + "v" * 3000)
     return succeeds(job)
 
 
