@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "os/heap.h"
 #include "pb/pack.h"
+#include "pb/pair.h"
 #include "pb/wire.h"
 
 enum {
@@ -20,16 +21,6 @@ enum {
     KEY_AT = DIGEST_AT + CRC_DIGITS,
     VARINT_BYTES_MAX = 10
 };
-
-static struct pb_kv pair_of(const Mvccpb__KeyValue *kv)
-{
-    return (struct pb_kv){.key = bytes_of(kv->key.data, kv->key.len),
-                          .create_revision = kv->create_revision,
-                          .mod_revision = kv->mod_revision,
-                          .version = kv->version,
-                          .value = bytes_of(kv->value.data, kv->value.len),
-                          .lease = kv->lease};
-}
 
 static uint32_t digest_of(const struct pb_kv *kv)
 {
@@ -54,7 +45,7 @@ void follow_mark_set(struct follow_mark *m, const struct pb_kv *kv, bool deleted
 static bool repeats(const struct pb_kv *kv, Mvccpb__Event *const *events, size_t count)
 {
     while (count > 0 && events[--count]->kv->mod_revision == kv->mod_revision) {
-        if (bytes_eq(pair_of(events[count]->kv).key, kv->key)) return true;
+        if (bytes_eq(pb_pair(events[count]->kv).key, kv->key)) return true;
     }
     return false;
 }
@@ -62,7 +53,7 @@ static bool repeats(const struct pb_kv *kv, Mvccpb__Event *const *events, size_t
 void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, size_t count)
 {
     if (count == 0) return;
-    const struct pb_kv kv = pair_of(events[count - 1]->kv);
+    const struct pb_kv kv = pb_pair(events[count - 1]->kv);
     const bool deleted = events[count - 1]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
     if (!deleted || !repeats(&kv, events, count - 1)) follow_mark_set(m, &kv, deleted);
 }
@@ -84,7 +75,7 @@ bool follow_mark_agrees(const struct follow_mark *m, unsigned step,
 {
     if (m->deleted) return (r->count > 0) == (step > 0);
     if (r->n_kvs != 1) return false;
-    const struct pb_kv kv = pair_of(r->kvs[0]);
+    const struct pb_kv kv = pb_pair(r->kvs[0]);
     return kv.mod_revision == m->revision && digest_of(&kv) == m->digest;
 }
 

@@ -117,7 +117,7 @@ int change__settle_rehearsal(struct change *c, struct errmsg *em)
         const Etcdserverpb__RangeResponse *r = b->responses[i];
         struct pb_kv stored = {.mod_revision = 0};
         if (r == NULL) rc = key_read(c->out.ctl, op->key, 0, &stored, em);
-        if (r != NULL && r->n_kvs > 0) stored = key_pair(r->kvs[0]);
+        if (r != NULL && r->n_kvs > 0) stored = pb_pair(r->kvs[0]);
         if (rc == 0) rc = list_if_made(c, op, &stored);
     }
     key_batch_reset(b);

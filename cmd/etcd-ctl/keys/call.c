@@ -104,7 +104,7 @@ int key_read(struct ctl *ctl, struct bytes key, int64_t revision, struct pb_kv *
     request.key = pb_binary(key);
     request.revision = revision;
     const Etcdserverpb__RangeResponse *r = ctl_call(ctl, &rpc, &request.base, em);
-    *out = r != NULL && r->n_kvs > 0 ? key_pair(r->kvs[0]) : (struct pb_kv){.lease = 0};
+    *out = r != NULL && r->n_kvs > 0 ? pb_pair(r->kvs[0]) : (struct pb_kv){.lease = 0};
     out->key = key;
     return rpc.rc;
 }

@@ -4,19 +4,9 @@
 #define ETCD_CTL_KEYS_CALL_H
 
 #include "../ctl.h"
-#include "pb/kv.h"
+#include "pb/pair.h"
 
 enum { KEY_RESPONSE_BYTES_MAX = INT32_MAX /* of one call's arena; the client limits messages */ };
-
-static inline struct pb_kv key_pair(const Mvccpb__KeyValue *kv)
-{
-    return (struct pb_kv){bytes_of(kv->key.data, kv->key.len),
-                          kv->create_revision,
-                          kv->mod_revision,
-                          kv->version,
-                          bytes_of(kv->value.data, kv->value.len),
-                          kv->lease};
-}
 
 /* Appends a slash to a prefix that ends with a letter or digit, in the run's arena. Returns an exit
  * code. */

@@ -107,12 +107,12 @@ static int turn_page(struct key_pager *p, struct errmsg *em)
     if (p->bar != NULL && p->fetched <= p->total)
         cli_bar_tell(p->bar, (uint64_t)p->fetched, (uint64_t)p->total);
     buf_reset(&p->from);
-    struct bytes last = key_pair(page->kvs[page->n_kvs - 1]).key;
+    struct bytes last = pb_pair(page->kvs[page->n_kvs - 1]).key;
     if (p->skipped_len > 0) {
         last.len = p->skipped_len - 1;
         client_window_note_skip(&p->window, p->prefix.len, page->count);
     } else {
-        client_window_note_page(&p->window, key_pair(page->kvs[0]).key, last, page->count);
+        client_window_note_page(&p->window, pb_pair(page->kvs[0]).key, last, page->count);
     }
     if (buf_put_bytes(&p->from, last) < 0 ||
         buf_put_u8(&p->from, p->skipped_len > 0 ? '/' + 1 : 0) < 0)
@@ -131,14 +131,14 @@ int key_pager_next(void *arg, struct pb_kv *out, struct errmsg *em)
     }
     if (rc < 0) return rc;
     if (p->at == p->page->n_kvs) return E_NOTFOUND;
-    *out = key_pair(p->page->kvs[p->at++]);
+    *out = pb_pair(p->page->kvs[p->at++]);
     p->returned++;
     return 0;
 }
 
 void key_pager_skip(struct key_pager *p, struct bytes directory)
 {
-    while (p->at < p->page->n_kvs && key_has_prefix(key_pair(p->page->kvs[p->at]).key, directory))
+    while (p->at < p->page->n_kvs && key_has_prefix(pb_pair(p->page->kvs[p->at]).key, directory))
         p->at++;
     if (p->at == p->page->n_kvs) p->skipped_len = directory.len;
 }

@@ -90,7 +90,7 @@ static int rename_key(struct mirror *m, struct bytes *key)
 
 int mirror_add(struct mirror *m, const Mvccpb__Event *event)
 {
-    const struct pb_kv kv = key_pair(event->kv);
+    const struct pb_kv kv = pb_pair(event->kv);
     struct plan_op op = {
         .key = kv.key, .value = kv.value, .deletes = event->type != MVCCPB__EVENT__EVENT_TYPE__PUT};
     const int rc = rename_key(m, &op.key);

@@ -149,7 +149,7 @@ static int start_over(struct session *s, void *arg, struct errmsg *em)
 
 static int take_event(struct delivery *f, const Mvccpb__Event *event)
 {
-    const struct pb_kv kv = key_pair(event->kv);
+    const struct pb_kv kv = pb_pair(event->kv);
     if (!key_has_prefix(kv.key, f->job->keys.prefix)) return E_PROTO;
     struct bytes name = keytext_name(f->job->keys.prefix, kv.key);
     if (keytext_excludes(&f->job->v->filter, name)) return 0;
