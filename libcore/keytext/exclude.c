@@ -148,7 +148,7 @@ static bool matches(struct bytes given, const struct parts *path)
 
 bool keytext_excludes(const struct keytext_filter *filter, struct bytes name)
 {
-    struct parts path UNZEROED; /* every key of a plan comes here, mostly without a pattern */
+    struct parts path UNZEROED; /* the name of every file comes here, mostly without a pattern */
     if (filter->for_files && keytext_is_of_git(name)) return true;
     if (filter->pattern_count == 0 || name.len == 0) return false;
     split(name, &path);

@@ -13,6 +13,11 @@ struct keytext_filter {
     bool skips_invalid; /* --skip-invalid */
 };
 
+static inline bool keytext_passes_all(const struct keytext_filter *filter)
+{
+    return filter->pattern_count == 0 && !filter->for_files && !filter->skips_invalid;
+}
+
 /* Refuses the patterns whose syntax keytext_excludes() would take for ordinary characters.
  * Errors: E_INVAL, with the pattern and the cause in `em`. */
 int keytext_check_filter(const struct keytext_filter *filter, struct errmsg *em);

@@ -31,7 +31,8 @@ static bool is_sibling(struct bytes prefix, struct bytes key)
 
 static bool is_filtered(const struct plan_rules *r, struct bytes key)
 {
-    return keytext_spares(&r->filter, keytext_name(r->prefix, key));
+    return !keytext_passes_all(&r->filter) &&
+           keytext_spares(&r->filter, keytext_name(r->prefix, key));
 }
 
 /* A key holds or waits for the lock NAME if it is NAME/LEASE, and has that lease. */

@@ -89,9 +89,13 @@ struct bytes plan_op_take(struct bytes *ops, size_t count)
 
 struct plan_op plan_op_first(struct bytes ops)
 {
-    struct pb_field request = first_request(ops);
-    if (request.number == TXN) request = first_request(ops = request.data);
-    const struct pb_field head = pb_first(ops, 0);
+    struct pb_field head = pb_first(ops, 0);
+    struct pb_field request = head.number == TXN_SUCCESS ? pb_first(head.data, 0)
+                                                         : first_request(ops);
+    if (request.number == TXN) {
+        head = pb_first(request.data, 0);
+        request = first_request(request.data);
+    }
     struct plan_op op = {.key = pb_first(request.data, KEY).data,
                          .deletes = request.number == DELETE};
     if (head.number != TXN_COMPARE) return op;
@@ -115,15 +119,16 @@ struct plan_op_request plan_op_request(struct bytes ops)
     return (struct plan_op_request){PATHS[request.number], request.data};
 }
 
-/* Counts the response to the one operation `ops`. */
+/* Counts the response to the first operation of `ops`. Only that of a guarded one reads `ops`. */
 static void count_one(struct bytes ops, struct pb_field response, int64_t revision,
                       struct plan_op_counts *counts, plan_op_fn on_unmet, void *arg)
 {
     if (response.number == TXN) {
-        const struct plan_op op = plan_op_first(ops);
-        const bool applied = pb_first(response.data, SUCCEEDED).value != 0;
-        counts->unmet += !applied;
-        if (!applied) on_unmet(arg, &op);
+        if (pb_first(response.data, SUCCEEDED).value == 0) {
+            const struct plan_op op = plan_op_first(ops);
+            counts->unmet++;
+            on_unmet(arg, &op);
+        }
         response = pb_first(pb_first(response.data, RESPONSES).data, 0);
     }
     const uint64_t deleted = response.number == DELETE ? pb_first(response.data, DELETED).value : 0;
@@ -145,9 +150,12 @@ bool plan_op_count(struct bytes ops, struct bytes response, struct plan_op_count
         count_one(ops, f, revision, counts, on_unmet, arg);
         return true;
     }
-    while (pb_next(&r, &f) > 0) {
-        if (f.number == RESPONSES)
-            count_one(plan_op_take(&ops, 1), pb_first(f.data, 0), revision, counts, on_unmet, arg);
+    for (size_t counted = 0; pb_next(&r, &f) > 0;) { /* of the operations that `ops` still has */
+        if (f.number != RESPONSES) continue;
+        const struct pb_field one = pb_first(f.data, 0);
+        if (one.number == TXN) (void)plan_op_take(&ops, counted);
+        counted = one.number == TXN ? 1 : counted + 1;
+        count_one(ops, one, revision, counts, on_unmet, arg);
     }
     return pb_first(response, SUCCEEDED).value != 0;
 }

@@ -446,16 +446,19 @@ static int append(struct writer *w, const struct plan_op *op)
     const size_t before = k->body.len;
     const bool parallel = w->mode == WRITER_PARALLEL;
     const uint64_t number = present_number(w);
-    const uintptr_t earlier = (uintptr_t)map_bytes_get(&w->keys, op->key);
+    const bool is_noted = parallel && !(op->deletes && op->guard == PLAN_OP_ALWAYS);
+    /* writer_add() has waited for the earlier operations on a guarded key. */
+    const bool may_repeat = is_noted && op->guard == PLAN_OP_ALWAYS;
+    const uintptr_t earlier = may_repeat ? (uintptr_t)map_bytes_get(&w->keys, op->key) : 0;
     const uintptr_t begin = (uintptr_t)k->body.data;
     const bool replaces = earlier > begin && earlier <= begin + k->body.len;
-    int rc = map_bytes_reserve(&w->keys, 1);
+    int rc = is_noted ? map_bytes_reserve(&w->keys, 1) : 0;
     if (rc == 0 && replaces) rc = buf_reserve(&k->distinct, BATCH_BYTES);
     if (rc == 0) rc = buf_put(&k->numbers, &number, sizeof number);
     if (rc == 0) rc = plan_op_put(op, parallel, &k->body);
     if (rc < 0) return rc;
     k->count++;
-    if (!parallel || (op->deletes && op->guard == PLAN_OP_ALWAYS)) return 0;
+    if (!is_noted) return 0;
     uint8_t *end = k->body.data + k->body.len;
     k->follows |= !replaces && earlier != 0;
     k->replaced += replaces;
