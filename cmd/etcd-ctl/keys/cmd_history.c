@@ -122,7 +122,7 @@ static int receive(struct reading *r, uint64_t until_ns)
     for (size_t i = 0; rc == 0 && i < r->follower.response->n_events; i++) {
         const Mvccpb__Event *e = r->follower.response->events[i];
         if (e->kv->mod_revision <= r->quiet.last)
-            rc = add(r, key_pair(e->kv), e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
+            rc = add(r, pb_pair(e->kv), e->type == MVCCPB__EVENT__EVENT_TYPE__DELETE);
     }
     return rc == E_AGAIN ? 0 : rc;
 }
