@@ -44,9 +44,14 @@ static bool is_worth_it(const struct roster *r, const struct roster_target *t, s
     return false;
 }
 
+struct pass {
+    int64_t min_free_percent;
+    int failure; /* the exit code if a member has failed */
+};
+
 /* Returns an exit code other than CLI_OK only if the command must end. */
-static int defragment(const struct roster *r, const struct roster_target *t,
-                      int64_t min_free_percent, struct errmsg *em)
+static int defragment(const struct roster *r, const struct roster_target *t, struct pass *pass,
+                      struct errmsg *em)
 {
     const Etcdserverpb__DefragmentRequest request = ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
     struct ctl *ctl = r->ctl;
@@ -55,11 +60,12 @@ static int defragment(const struct roster *r, const struct roster_target *t,
     if (status != CLI_OK && (t->member == NULL || rpc.rc == 0)) return status;
     struct errmsg why = *em;
     ctl_forget_error(ctl, em);
-    uint64_t start_ns = ctl_now_ns();
-    const bool done = status == CLI_OK && is_worth_it(r, t, &rpc, min_free_percent, &why) &&
+    const uint64_t start_ns = ctl_now_ns() - (status == CLI_OK ? 0 : r->waited_ns);
+    const bool done = status == CLI_OK && is_worth_it(r, t, &rpc, pass->min_free_percent, &why) &&
                       ctl_call(ctl, &rpc, &request.base, &why) != NULL;
     const bool failed = rpc.rc < 0 && !roster_skips(r, t, rpc.rc);
     if (failed) ctl_note_cause(ctl, &rpc, &why);
+    if (failed && status == CLI_BAD_CONNECTION) pass->failure = status;
     if (done || failed)
         tell(ctl, t->endpoint, (int64_t)(ctl_now_ns() - start_ns), failed ? why.text : NULL);
     client_free(rpc.client);
@@ -67,18 +73,18 @@ static int defragment(const struct roster *r, const struct roster_target *t,
 }
 
 /* The members that run do not wait for one that is down. */
-static int defragment_all(struct roster *r, int64_t min_free_percent, struct errmsg *em)
+static int defragment_all(struct roster *r, struct pass *pass, struct errmsg *em)
 {
     bool *done = arena_zero(&r->ctl->arena, r->count + 1);
     int status = CLI_OK;
     if (done == NULL) return cli_fail_rc(em, E_NOMEM);
     for (size_t i = 0; i < r->count && status == CLI_OK; i++) {
         done[i] = r->targets[i].settled;
-        if (done[i]) status = defragment(r, &r->targets[i], min_free_percent, em);
+        if (done[i]) status = defragment(r, &r->targets[i], pass, em);
     }
     if (status == CLI_OK) roster_await(r);
     for (size_t i = 0; i < r->count && status == CLI_OK; i++) {
-        if (!done[i]) status = defragment(r, &r->targets[i], min_free_percent, em);
+        if (!done[i]) status = defragment(r, &r->targets[i], pass, em);
     }
     return status;
 }
@@ -87,13 +93,14 @@ static int ctl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
 {
     struct ctl *ctl = arg;
     const struct ctl_defrag_values *v = call->values;
+    struct pass pass = {v->min_free_percent, CLI_ERROR};
     struct roster r;
     if (v->min_free_percent < 0 || v->min_free_percent > 100)
         return cli_fail(em, CLI_BAD_ARGS, "`--min-free-percent` must be from 0 to 100");
     int status = roster_open(&r, ctl, call, &v->cluster, em);
-    if (status == CLI_OK) status = defragment_all(&r, v->min_free_percent, em);
+    if (status == CLI_OK) status = defragment_all(&r, &pass, em);
     /* What went wrong was said above, so nothing more is. */
-    return roster_close(&r, status == CLI_OK && ctl->cause_rc < 0 ? (int)CLI_ERROR : status, em);
+    return roster_close(&r, status == CLI_OK && ctl->cause_rc < 0 ? pass.failure : status, em);
 }
 
 /* --- command table ---------------------------------------------------------------------------- */

@@ -1,5 +1,6 @@
 """An address is not an identity: commands with --cluster, and the tools behind a gRPC proxy."""
 import json
+import re
 import subprocess
 
 from cluster import QUICK_ELECTIONS, Cluster
@@ -51,6 +52,22 @@ def a_member_is_down(folder: str) -> None:
         expect_in("member m3 was not reached", done.stderr)
 
 
+def a_login_gets_no_answer(folder: str) -> None:
+    """No client can be set up for the first member, whose advertised port is closed."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS, "--bcrypt-cost=4", size=2)
+    cluster[0].flags += (f"--advertise-client-urls=http://127.0.0.1:{free_port()}",)
+    cluster.start()
+
+    def defrag() -> subprocess.CompletedProcess | bool:
+        done = ctl(cluster[1].endpoint, "defrag", "--cluster", "--user=root:secret",
+                   "--dial-timeout=200ms")
+        return "Finished" in done.stdout and done
+    done = until(defrag, "the other member is defragmented")
+    expect(done.returncode, 2, done)
+    expect_in("member m1 was not reached", done.stderr)
+    expect(re.findall(r"took [\d.]+[nµ]s", done.stderr), [], "the wait is counted")
+
+
 def two_urls_and_an_added_member(folder: str) -> None:
     """The other URL and the other endpoint are dead, and must not be waited for."""
     m, dead = Member(folder), f"http://127.0.0.1:{free_port()}"
@@ -98,5 +115,6 @@ def tools_work_through_a_proxy(folder: str) -> None:
 def register(tap: Tap) -> None:
     tap.case("identities: all advertise one address", all_advertise_one_address)
     tap.long_case("identities: a member is down", a_member_is_down)
+    tap.long_case("identities: a login gets no answer", a_login_gets_no_answer)
     tap.case("identities: two URLs, and an added member", two_urls_and_an_added_member)
     tap.case("identities: tools work through a proxy", tools_work_through_a_proxy)
