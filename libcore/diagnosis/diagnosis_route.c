@@ -43,8 +43,7 @@ struct diagnosis_route diagnosis_route(const Etcdserverpb__MemberListResponse *l
     static const enum diagnosis_reach REACHES[] = {[OWN] = DIAGNOSIS_REACHED,
                                                    [OTHER] = DIAGNOSIS_REACHED,
                                                    [SILENT] = DIAGNOSIS_SILENT,
-                                                   [MISLED] = DIAGNOSIS_MISLED,
-                                                   [UNRELATED] = DIAGNOSIS_UNSTARTED};
+                                                   [MISLED] = DIAGNOSIS_MISLED};
     enum rank best = UNRELATED;
     size_t address = 0;
     for (size_t i = 0; i < count; i++) {
@@ -53,6 +52,6 @@ struct diagnosis_route diagnosis_route(const Etcdserverpb__MemberListResponse *l
         best = rank;
         address = i;
     }
-    ASSERT(best != UNRELATED || m->n_clienturls == 0);
+    ASSERT(best != UNRELATED);
     return (struct diagnosis_route){REACHES[best], address};
 }

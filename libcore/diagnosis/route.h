@@ -18,14 +18,13 @@ struct diagnosis_address {
 
 enum diagnosis_reach {
     DIAGNOSIS_REACHED,
-    DIAGNOSIS_UNSTARTED, /* it has never advertised a client URL, and has not answered */
-    DIAGNOSIS_SILENT,    /* one of its URLs has not answered */
-    DIAGNOSIS_MISLED     /* all of its URLs lead to others */
+    DIAGNOSIS_SILENT, /* one of its URLs has not answered */
+    DIAGNOSIS_MISLED  /* all of its URLs lead to others */
 };
 
 struct diagnosis_route {
     enum diagnosis_reach reach;
-    size_t address; /* that shows this; not set for DIAGNOSIS_UNSTARTED */
+    size_t address; /* that shows this */
 };
 
 /* Returns true for the list of a gRPC proxy, which names only proxies, without IDs. */
@@ -36,8 +35,8 @@ bool diagnosis_lists_proxies(const Etcdserverpb__MemberListResponse *list);
 bool diagnosis_is_from(const Etcdserverpb__MemberListResponse *list, const Etcdserverpb__Member *m,
                        uint64_t cluster_id, uint64_t member_id);
 
-/* Returns how `m`, an entry of `list`, is reached. `addresses` includes all of its client URLs.
- * Those are preferred to the others, and otherwise earlier addresses to later ones. */
+/* Returns how `m`, an entry of `list`, is reached. It has client URLs, which are all in
+ * `addresses`. Those are preferred to the others, and otherwise earlier addresses to later ones. */
 struct diagnosis_route diagnosis_route(const Etcdserverpb__MemberListResponse *list,
                                        const Etcdserverpb__Member *m,
                                        const struct diagnosis_address *addresses, size_t count);
