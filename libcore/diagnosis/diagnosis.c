@@ -7,8 +7,8 @@
 
 enum { FINDINGS_MAX = (32 + DIAGNOSIS_MEMBERS_MAX) * DIAGNOSIS_MEMBERS_MAX };
 
-/* What the most informative member has reported. */
-enum knowledge { NOTHING, ANY_STATUS, FULL_STATUS };
+/* What a check needs from at least one endpoint. A proxy gives no DIRECT_STATUS. */
+enum knowledge { NOTHING, ANY_STATUS, FULL_STATUS, DIRECT_STATUS };
 
 static const struct check {
     const char *name, *entry;
@@ -21,8 +21,8 @@ static const struct check {
     {"versions", "members-run-different-versions", FULL_STATUS, diagnosis__versions, NULL},
     {"raft-lag", "a-member-lags-behind", FULL_STATUS, diagnosis__lag, NULL},
     {"history", "members-have-diverged", FULL_STATUS, diagnosis__lineage, NULL},
-    {"hashes", "the-members-data-differs", ANY_STATUS, NULL, diagnosis__hashes},
-    {"auth-revision", "the-auth-revisions-differ", ANY_STATUS, NULL, diagnosis__auth_revisions},
+    {"hashes", "the-members-data-differs", DIRECT_STATUS, NULL, diagnosis__hashes},
+    {"auth-revision", "the-auth-revisions-differ", DIRECT_STATUS, NULL, diagnosis__auth_revisions},
     {"alarms", "an-alarm-is-active", FULL_STATUS, diagnosis__alarms, NULL},
     {"condition", "a-member-has-stepped-aside", ANY_STATUS, diagnosis__condition, NULL},
     {"quota", "the-quota-is-full", FULL_STATUS, diagnosis__quota, NULL},
@@ -30,11 +30,11 @@ static const struct check {
     {"reclaimable", "the-store-is-mostly-free-pages", FULL_STATUS, diagnosis__reclaimable, NULL},
     {"sync-latency", "requests-are-slow-or-the-leader-keeps-changing", ANY_STATUS,
      diagnosis__sync_latency, NULL},
-    {"peer-urls", "nothing-listens-at-a-peer-url", ANY_STATUS, NULL, diagnosis__peer_urls},
+    {"peer-urls", "nothing-listens-at-a-peer-url", DIRECT_STATUS, NULL, diagnosis__peer_urls},
     {"peer-latency", "requests-are-slow-or-the-leader-keeps-changing", ANY_STATUS,
      diagnosis__peer_latency, NULL},
     {"certificates", "a-certificate-expires", NOTHING, NULL, diagnosis__certificates},
-    {"member-list", "the-member-lists-differ", ANY_STATUS, NULL, diagnosis__member_lists},
+    {"member-list", "the-member-lists-differ", DIRECT_STATUS, NULL, diagnosis__member_lists},
     {"root-password", "root-has-an-empty-password", NOTHING, NULL, diagnosis__root_password},
 };
 enum { CHECK_COUNT = sizeof CHECKS / sizeof *CHECKS };
@@ -93,6 +93,15 @@ const struct diagnosis_member *diagnosis__next_up(const struct diagnosis *d, siz
     return NULL;
 }
 
+bool diagnosis__reaches_a_member(const struct diagnosis *d)
+{
+    const struct diagnosis_member *p = NULL;
+    for (size_t i = 0; (p = diagnosis__next_up(d, &i)) != NULL;) {
+        if (!p->proxy) return true;
+    }
+    return false;
+}
+
 const char *diagnosis__name_of(const struct diagnosis *d, uint64_t id)
 {
     for (size_t i = 0; i < d->cluster->count; i++) {
@@ -114,17 +123,18 @@ uint64_t diagnosis__committed(const struct diagnosis *d)
 
 /* --- the run ---------------------------------------------------------------------------------- */
 
-static enum knowledge knowledge_of(const struct diagnosis_cluster *c)
+static bool knows(const struct diagnosis *d, enum knowledge needed)
 {
-    const struct diagnosis_member *p = diagnosis_newest(c, false);
-    if (p == NULL) return NOTHING;
-    return diagnosis_is_brief(p->status) ? ANY_STATUS : FULL_STATUS;
+    const struct diagnosis_member *p = diagnosis_newest(d->cluster, false);
+    if (p == NULL) return needed == NOTHING;
+    if (needed == FULL_STATUS) return !diagnosis_is_brief(p->status);
+    return needed != DIRECT_STATUS || diagnosis__reaches_a_member(d);
 }
 
 static enum diagnosis_query run_check(struct diagnosis *d, const struct check *check)
 {
     if (d->state->round == 0) d->state->first_finding = d->findings.len;
-    if (d->state->round == 0 && check->needs > knowledge_of(d->cluster)) {
+    if (d->state->round == 0 && !knows(d, check->needs)) {
         diagnosis__skip(d);
         return DIAGNOSIS_DONE;
     }

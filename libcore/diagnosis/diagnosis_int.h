@@ -52,6 +52,8 @@ diagnosis__find(struct diagnosis *d, enum diagnosis_severity severity,
 /* Lists the running check as skipped, without a finding. */
 void diagnosis__skip(struct diagnosis *d);
 bool diagnosis__found_nothing(const struct diagnosis *d);
+/* Returns whether an endpoint other than a proxy has given a status. */
+bool diagnosis__reaches_a_member(const struct diagnosis *d);
 /* Adds the line that states what was checked, unless the running check has a finding. */
 #define PASS(d, ...)                                                                               \
     (diagnosis__found_nothing(d) ? diagnosis__find(d, DIAGNOSIS_OK, NULL, NULL, __VA_ARGS__)       \

@@ -105,10 +105,8 @@ static void report_down(struct diagnosis *d, const struct diagnosis_member *p)
 
 void diagnosis__reachability(struct diagnosis *d)
 {
-    bool direct = false;
     for (size_t i = 0; i < d->cluster->count; i++) {
         const struct diagnosis_member *p = d->cluster->members[i];
-        direct |= p->status != NULL && !p->proxy;
         if (p->status == NULL) {
             report_down(d, p);
         } else if (p->proxy) {
@@ -117,7 +115,7 @@ void diagnosis__reachability(struct diagnosis *d)
                 "is a gRPC proxy, which hides the members; its findings concern any of them");
         }
     }
-    if (!d->cluster->has_members && direct) {
+    if (!d->cluster->has_members && diagnosis__reaches_a_member(d)) {
         diagnosis__find(d, DIAGNOSIS_WARNING, NULL, "give the endpoint of a voting member",
                         "the member list cannot be read, so only the given endpoints were checked");
     }

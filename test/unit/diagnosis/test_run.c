@@ -28,6 +28,28 @@ static void checks_without_facts_are_listed_as_skipped(void **state)
     diagnosis_free(d);
 }
 
+static void a_proxy_is_named_once_as_the_cause_of_skipped_comparisons(void **state)
+{
+    static const struct row ROW = {.m = {{.proxy = true}}, .count = 1};
+    static const char *const COMPARISONS[] = {"hashes", "auth-revision", "peer-urls",
+                                              "member-list"};
+    const struct diagnosis_limits limits = limits_of(&ROW);
+    struct world w;
+    make_world(&w, &ROW);
+    struct diagnosis *d = diagnosis_new(&plain_heap, &w.cluster, &limits);
+    (void)examine(&w, d);
+    const struct diagnosis_finding *findings = (const void *)d->findings.data;
+    for (size_t i = 0; i < sizeof COMPARISONS / sizeof *COMPARISONS; i++) {
+        size_t listed = 0;
+        for (size_t k = 0; k < d->skipped_count; k++)
+            listed += strcmp(d->skipped[k], COMPARISONS[i]) == 0;
+        assert_int_equal(listed, 1);
+        for (size_t k = 0; k < d->findings.len / sizeof *findings; k++)
+            assert_string_not_equal(findings[k].check, COMPARISONS[i]);
+    }
+    diagnosis_free(d);
+}
+
 static void run_with(struct test_heap *heap, void *arg)
 {
     static const struct row ROW = {.m = {{.hash = 1}}};
@@ -50,6 +72,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_healthy_cluster_needs_five_queries),
         cmocka_unit_test(checks_without_facts_are_listed_as_skipped),
+        cmocka_unit_test(a_proxy_is_named_once_as_the_cause_of_skipped_comparisons),
         cmocka_unit_test(every_allocation_may_fail),
     };
     return cmocka_run_group_tests_name("diagnosis: run", tests, NULL, NULL);
