@@ -32,7 +32,7 @@ struct follow_quiet {
 };
 
 /* Returns the next request, valid until the next call, for a watcher that has received all changes
- * up to `position`, which is below `last`. Returns NULL while a change is known to be on its way. */
+ * up to `position`, which is below `last`. Returns NULL while a known change is on its way. */
 const Etcdserverpb__TxnRequest *follow_quiet_request(struct follow_quiet *q, int64_t position);
 
 /* Takes the response to that request. Requests grow until one `was_slow`.

@@ -54,7 +54,7 @@ void offline_changes_close(struct offline_changes *c);
 int offline_changes_scan(struct offline_changes *c, const struct offline_keys_opts *range,
                          offline_event_fn each, void *arg, struct errmsg *em);
 
-/* Appends the value of the put `id` to `out`. Errors: E_CORRUPT; those of the store and of `out`. */
+/* Appends the value of the put `id` to `out`. Errors: E_CORRUPT; those of the store or `out`. */
 int offline_changes_value(const struct offline_changes *c, struct offline_event_id id,
                           struct buf *out, struct errmsg *em);
 

@@ -20,7 +20,7 @@ bool offline_wal_has_gap(const struct wal_opts *o, const char *dir, raft_index f
  * on the keys or the revision of the store. */
 bool offline_wal_is_conditional(int64_t type, struct bytes data);
 
-/* These three take the data of a normal entry. The user borrows it, and is empty if there is none. */
+/* These three take the data of a normal entry. The user points into it, and may be empty. */
 struct bytes offline_wal_user(struct bytes data);
 bool offline_wal_ends_lease(struct bytes data);
 

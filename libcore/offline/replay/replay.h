@@ -7,7 +7,7 @@
 #include "offline/db_file.h"
 #include "raft/raft_types.h"
 
-/* Gets each entry that has made a revision, and borrows it for the call. An error ends the replay. */
+/* Borrows each entry that has made a revision, for the call. An error ends the replay. */
 struct offline__observer {
     int (*made)(void *arg, int64_t revision, const struct apply_entry *e, struct errmsg *em);
     void *arg;

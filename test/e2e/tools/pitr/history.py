@@ -8,7 +8,7 @@ from auth_api import CHEAP, ROOT, Api
 from cluster import upstream
 from harness import PATIENCE, Member, expect, expect_in, until
 from raw import message, one, txn
-from tool_runs import member, refused, run
+from tool_runs import member, overwrite, refused, run, segments
 
 KEYS = (b"/a", b"/a/1", b"/a/2", b"/a/\xff", b"/b", b"/c/1")
 SELECTIONS = ((b"/a",), (b"/b",), (b"/none",), (b"/a/", "--prefix"), (b"/c/", "--prefix"),
@@ -235,12 +235,30 @@ def a_replay_adds_users_and_causes(folder):
            [("root", None), (None, "lease"), ("root", None), ("root", None)],
            "neither root's revocation nor a txn with both kinds of deletion is told apart")
     stranger = member(folder, "stranger")
-    run("etcd-utl", "history", backups, "x", "--replay", stranger.data, status=1)
+    refused(1, "no intact backup of the lineage", "etcd-utl", "history", backups, "x", "--replay",
+            stranger.data)
     refused(1, "needs a backup", "etcd-utl", "history", server.data, "x", "--replay", server.data)
 
 
+def a_damaged_wal_is_read_up_to_the_damage(folder):
+    server = member(folder)
+    server.ctl("put", "k", "saved")
+    server.ctl("snapshot", "save", f"{folder}/backup.db")
+    for value in ("intact", "commits it", "to be damaged", "later"):
+        server.ctl("put", "k", value)
+    server.stop()
+    path, = segments(server.data)
+    with open(path, "rb") as segment:
+        overwrite(path, segment.read(1 << 20).index(b"to be damaged"), b"X")
+    done = run("etcd-utl", "history", f"{folder}/backup.db", "k", "--replay", server.data, "-w",
+               "jsonl")
+    expect([line["revision"] for line in changes(done.stdout)], [2, 3, 4])
+    expect_in("the changes after revision 4 are missing", done.stderr)
+
+
 def add(tap):
-    for case in (prints_lines_and_differences, agrees_with_a_model, a_replay_adds_users_and_causes):
+    for case in (prints_lines_and_differences, agrees_with_a_model, a_replay_adds_users_and_causes,
+                 a_damaged_wal_is_read_up_to_the_damage):
         tap.case(f"history: {case.__name__.replace('_', ' ')}", case)
     tap.case("history: a reader gets the whole history through the proxy",
              a_reader_gets_the_whole_history, None, None)

@@ -12,6 +12,7 @@ import guards
 import harness
 import hazards
 import interactive
+import history_races
 import killed_lock
 import top
 import vocabulary
@@ -30,6 +31,6 @@ elif harness.LONG:
     for name in EVERYDAY_JOBS:
         bats.add_file(tap, f"{HERE}/{name}.bats", prefix="upstream: ", SERVER_PROGRAM=upstream())
 for module in (guards, contract, hazards, following, killed_lock, descriptors, deliver, doctor, top,
-               vocabulary, interactive):
+               history_races, vocabulary, interactive):
     module.add(tap)
 harness.main(tap)
