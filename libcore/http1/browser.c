@@ -88,20 +88,29 @@ static bool has_field(const struct http1_request *req, const char *name)
     return http1_request_get(req, name).data != NULL;
 }
 
-/* A page can change most headers of its requests, also the User-Agent. So only those count that the
- * Fetch standard keeps from it: it cannot set or remove Origin and Sec-Fetch-*, and it can give
- * Accept-Language another value, but cannot remove that header. */
+/* These implement fetch() outside a browser, and so send Accept-Language. */
+static bool is_from_runtime(const struct http1_request *req)
+{
+    /* Node sends the first alone. A browser sends both, or neither. */
+    if (has_field(req, "Sec-Fetch-Mode")) return !has_field(req, "Sec-Fetch-Site");
+    /* This is Deno's list. A browser's has deflate, and spaces. */
+    return bytes_eq(http1_request_get(req, "Accept-Encoding"), bytes_str("gzip,br"));
+}
+
+/* A page can change most headers of its requests, in Firefox also the User-Agent. But the Fetch
+ * standard keeps it from setting or removing Origin, Accept-Encoding and Sec-Fetch-*, and it can
+ * give Accept-Language another value, but cannot remove that header. */
 bool http1_is_from_browser(const struct http1_request *req)
 {
-    /* Node's fetch sends the first alone. A browser sends both, or neither. */
-    if (has_field(req, "Sec-Fetch-Mode") && !has_field(req, "Sec-Fetch-Site")) return false;
+    if (is_from_runtime(req)) return false;
+    const struct bytes agent = http1_request_get(req, "User-Agent");
     const bool has_language = has_field(req, "Accept-Language");
-    if (!has_field(req, "Origin")) {
-        return has_language && (bytes_eq(req->method, bytes_str("GET")) ||
-                                bytes_eq(req->method, bytes_str("HEAD")));
-    }
     /* A WebSocket need not have a language, but a page cannot change its agent. */
-    return has_language || find(http1_request_get(req, "User-Agent"), "Mozilla/") != NULL;
+    if (has_field(req, "Origin")) return has_language || find(agent, "Mozilla/") != NULL;
+    /* A browser may be set to no language. Each names Gecko, unlike the libraries that only begin
+     * their agent with Mozilla/. */
+    return (has_language || find(agent, "Gecko") != NULL) &&
+           (bytes_eq(req->method, bytes_str("GET")) || bytes_eq(req->method, bytes_str("HEAD")));
 }
 
 static bool is_address(struct bytes host)

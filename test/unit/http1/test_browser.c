@@ -16,17 +16,19 @@
 
 struct row {
     enum http1_page_verdict verdict;
-    const char *host, *origin, *agent, *language, *mode, *site;
+    const char *host, *origin, *agent, *language, *mode, *site, *encoding;
     const char *method; /* NULL: GET */
 };
 
 static void expect_rows(const struct http1_pages *pages, bool tls, const struct row *rows)
 {
     static const char *const NAMES[] = {
-        "host", "origin", "user-agent", "accept-language", "sec-fetch-mode", "sec-fetch-site"};
+        "host",           "origin",         "user-agent",     "accept-language",
+        "sec-fetch-mode", "sec-fetch-site", "accept-encoding"};
     enum { FIELDS = sizeof NAMES / sizeof *NAMES };
     for (const struct row *r = rows; r->host != NULL; r++) {
-        const char *const values[] = {r->host, r->origin, r->agent, r->language, r->mode, r->site};
+        const char *const values[] = {r->host, r->origin, r->agent,   r->language,
+                                      r->mode, r->site,   r->encoding};
         struct http1_field fields[FIELDS];
         struct http1_request req = {.method = bytes_str(r->method != NULL ? r->method : "GET"),
                                     .fields = fields};
@@ -106,6 +108,17 @@ static void no_header_that_a_page_can_set_hides_its_browser(void **state)
         {REBOUND, "evil.example", "http://evil.example", "curl/8", "en", .method = "POST"},
         {REBOUND, "evil.example", "http://evil.example", .agent = BROWSER},
         {REBOUND, "evil.example", PAGE, .mode = "cors", .site = "same-origin"},
+        {REBOUND, "evil.example", .agent = "Deno/2", .language = "*", .encoding = "gzip, deflate"},
+        {REBOUND, "evil.example", .agent = "Deno/2", .language = "*", .encoding = "identity"},
+        {0}};
+    expect_rows(&(struct http1_pages){0}, false, ROWS);
+}
+
+static void a_browser_without_a_language_is_known_by_its_agent(void **state)
+{
+    static const struct row ROWS[] = {
+        {REBOUND, "evil.example", .agent = BROWSER},
+        {REBOUND, "evil.example", .agent = "Mozilla/5.0 (KHTML, like Gecko) HeadlessChrome/156.0"},
         {0}};
     expect_rows(&(struct http1_pages){0}, false, ROWS);
 }
@@ -117,6 +130,7 @@ static void programs_that_resemble_a_browser_may_use_any_name(void **state)
         {ALLOWED, "any.example", .agent = "Mozilla/5.0 (Linux; en-US) PowerShell/7.4.0"},
         {ALLOWED, "any.example", .agent = "node", .language = "*", .mode = "cors"},
         {ALLOWED, "any.example", "http://any.example", "node", "*", "cors", .method = "POST"},
+        {ALLOWED, "any.example", .agent = "Deno/2", .language = "*", .encoding = "gzip,br"},
         {ALLOWED, "any.example", PAGE, .method = "POST"},
         {ALLOWED, "any.example", .origin = "http://any.example"},
         {0}};
@@ -130,6 +144,7 @@ int main(void)
         cmocka_unit_test(listed_origins_are_allowed),
         cmocka_unit_test(only_browsers_need_a_known_name_and_only_without_tls),
         cmocka_unit_test(no_header_that_a_page_can_set_hides_its_browser),
+        cmocka_unit_test(a_browser_without_a_language_is_known_by_its_agent),
         cmocka_unit_test(programs_that_resemble_a_browser_may_use_any_name),
     };
     return cmocka_run_group_tests_name("browser", tests, NULL, NULL);
