@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "env/failpoint.h"
 #include "snap/snap_v2.h"
 #include "storage/start.h"
 #include "wal/wal_fs.h"
@@ -122,8 +123,10 @@ int storage_incoming_keep(struct storage_incoming *in, const struct storage_stat
     rc = snap_db_path(dir, state->consistent_index, path, sizeof path);
     if (rc == 0) rc = d->rename(d->arg, in->store, path);
     if (rc == 0) memcpy(in->store, path, sizeof path);
-    if (rc == 0) rc = d->sync_dir(d->arg, dir);
-    if (rc < 0) errmsg_set(em, "%s: %s", in->store, err_text(rc));
+    if (rc == 0) FAILPOINT("snapDBRenameBeforeDirSync");
+    const char *injected = rc == 0 ? FAILPOINT_TEXT("snapDBDirSyncError") : NULL;
+    if (rc == 0) rc = injected != NULL ? E_IO : d->sync_dir(d->arg, dir);
+    if (rc < 0) errmsg_set(em, "%s: %s", in->store, injected != NULL ? injected : err_text(rc));
     if (rc == 0) advance(in, STORAGE_INCOMING_RECEIVING, STORAGE_INCOMING_KEPT);
     return rc;
 }

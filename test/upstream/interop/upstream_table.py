@@ -29,6 +29,7 @@ FAILURES = (
     Rule(BBOLT, r"TestEtcdCorruptHash|TestPeriodicCheckDetectsCorruption", NO_BBOLT_FILE),
     Rule(BBOLT, r"TestCompactHashCheckDetectCorruption(WithFeatureGate)?", NO_BBOLT_FILE),
     Rule(BBOLT, r"TestForceNewCluster_MemberCount|TestEtctlutlMigrate/.*", NO_BBOLT_FILE),
+    Rule(BBOLT, r"TestForceNewCluster_BackendConsistentIndexAheadOfWAL", NO_BBOLT_FILE),
     Rule(BBOLT, r"TestHTTPLivezReadyzHandler/corrupt", NO_BBOLT_FILE),
     Rule("needs an outside address", r"TestEtcdPeerLocalAddr", r"network is unreachable"),
     Rule(BLOCKING, r"TestFailoverOnDefrag/defrag_blocks_.*",
@@ -61,7 +62,8 @@ NEED_FAILPOINTS = """
     TestDefragNoSpace TestFailoverOnDefrag TestHTTPHealthHandler TestHTTPLivezReadyzHandler
     TestIssue20271 TestLeaseRevoke_ClientSwitchToOtherMember TestLeaseRevoke_IgnoreOldLeader
     TestLeaseRevokeDuringRenew TestRecoverSnapshotBackend TestReproduce17780 TestReproduce19406
-    TestResumeCompactionOnTombstone""".split()
+    TestResumeCompactionOnTombstone TestSnapDBDirSyncErrorRecovery
+    TestSnapDBReceiveCrashWindow""".split()
 SKIPS = (
     Rule("skipped: an empty test", r"Test(Downgrade|MoveLeader|Snapshot)With\w*Auth",
          r"maintenance_auth_test.go:\d+: *\n"),

@@ -5,7 +5,8 @@ from harness import expect, expect_in, until
 from lag import outrun
 
 # In the order in which a member that receives a snapshot passes them.
-RECEIVING = ["raftBeforeSaveSnap", "raftBeforeWALSaveSnaphot", "raftAfterSaveSnap",
+RECEIVING = ["snapDBRenameBeforeDirSync", "snapDBDirSyncError",
+             "raftBeforeSaveSnap", "raftBeforeWALSaveSnaphot", "raftAfterSaveSnap",
              "raftBeforeApplySnap", "raftAfterApplySnap", "raftAfterWALRelease",
              "applyBeforeOpenSnapshot", "applyAfterOpenSnapshot"]
 # The lease command at a follower that takes the leader to the failpoint.
@@ -27,7 +28,7 @@ def failing_cluster(folder, *flags):
 
 
 def a_snapshot_passes_each_in_order(folder):
-    """test/e2e/cluster/cluster/catch_up.py has a crash at each of them."""
+    """test/e2e/cluster/cluster/catch_up.py and upstream's tests have crashes and errors."""
     cluster = failing_cluster(folder, *QUICK_ELECTIONS, *EARLY_SNAPSHOTS)
     receiver = cluster[0]
     receiver.kill()
