@@ -344,7 +344,7 @@ def without_ids(message):
 def cleaned(line, server, out, err):
     """What is to be equal. Usage and help are words of our own."""
     err = LOG_LINE.sub(b"", err)
-    err = re.sub(rb"(?m)^(Usage:\n(?s:.*)|Run '.* --help' for usage\.\n)", b"(usage)", err)
+    err = re.sub(rb"(?m)^(Usage:|Run '.* --help' for usage\.)\n(?s:.*)", b"(usage)", err)
     if line.help:
         out = b"(help)" if out else b""
     if line.durations:
