@@ -13,8 +13,14 @@ static bool is_space(uint32_t rune)
     return false;
 }
 
+static bool is_ascii_graph(uint8_t c)
+{
+    return c > ' ' && c <= '~';
+}
+
 struct bytes text_trim(struct bytes s)
 {
+    if (s.len > 0 && is_ascii_graph(s.data[0]) && is_ascii_graph(s.data[s.len - 1])) return s;
     size_t first = 0;
     size_t end = 0;
     size_t size = 0;
