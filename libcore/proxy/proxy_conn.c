@@ -31,6 +31,7 @@ struct conn {
     const struct http1_request *request; /* whose body is being dropped */
     struct exchange *exchange;           /* of `http` */
     struct list waiting;                 /* calls that are not admitted yet */
+    struct map_bytes positions;
     size_t admitted_count;
     struct job flush;
     struct loop_timer *timer;
@@ -59,10 +60,17 @@ void proxy__remote_text(struct grpc_call *call, char out[SOCK_TEXT_BYTES_MAX])
     net_remote_text(c->net, out);
 }
 
+struct map_bytes *proxy__positions(struct grpc_call *call)
+{
+    struct conn *c = grpc_conn_data(grpc_call_conn(call));
+    return &c->positions;
+}
+
 static void conn_close(struct conn *c)
 {
     struct proxy *p = c->listener->p;
     grpc_conn_free(c->grpc);
+    proxy__positions_free(p, &c->positions);
     proxy__web_cancel(&c->exchange);
     if (c->http != NULL) http1_conn_free(c->http);
     net_close(c->net);
@@ -414,6 +422,7 @@ static void on_accepted(void *arg, int fd)
                        .close_ns = proxy__now() + SNIFF_TIMEOUT_S * PROXY_SECOND_NS};
     proxy__job_init(&c->flush, on_flush);
     list_init(&c->waiting);
+    map_bytes_init(&c->positions, p->alloc, p->seed);
     list_push_back(&p->conns, &c->link);
     proxy__count_connection(p, l->tls != NULL, 1);
     int rc = net_accept(p->net, fd, &(struct net_accept_opts){.tls = l->tls}, &HANDLER, c, &c->net);

@@ -176,6 +176,8 @@ void proxy__flush_call(struct grpc_call *call);
 void proxy__admit(struct call *c);
 /* The call ends. */
 void proxy__dismiss(struct call *c);
+/* Returns the map of proxy_watch_position.c for the connection of a call. */
+struct map_bytes *proxy__positions(struct grpc_call *call);
 void proxy__remote_text(struct grpc_call *call, char out[SOCK_TEXT_BYTES_MAX]);
 
 /* --- proxy_call.c ----------------------------------------------------------------------------- */
@@ -216,7 +218,12 @@ int proxy__probe(struct proxy *p, struct key_range range, bool linearizable,
 /* The same for a watcher, whose JWT is outdated only by a change of its own password. */
 int proxy__probe_watch(struct proxy *p, struct key_range range, bool linearizable,
                        struct forward_opts *opts, struct forward **slot);
-/* Asks that for a Range call, and then forwards the call or handles it again from the start. */
+/* Makes the serializable read of one key of the namespace at a revision, with the permission of a
+ * watcher. The response is that of a transaction. Otherwise as proxy__probe(). */
+struct Etcdserverpb__RangeRequest;
+int proxy__read_for_watch(struct proxy *p, const struct Etcdserverpb__RangeRequest *read,
+                          struct forward_opts *opts, struct forward **slot);
+/* Probes for a Range call, and then forwards the call or handles it again from the start. */
 void proxy__ask_permission(struct call *c, struct key_range range);
 /* Continues so after such a request. */
 void proxy__probed(void *call, const struct outcome *o);
@@ -236,6 +243,7 @@ bool proxy__may_serve(struct call *c, struct key_range range, struct bytes respo
 extern const struct handler proxy__watch_handler, proxy__keep_alive_handler,
     proxy__member_list_handler;
 
+void proxy__positions_free(struct proxy *p, struct map_bytes *all);
 int proxy__watches_open(struct proxy *p);
 void proxy__watches_close(struct proxy *p);
 /* Returns the watchers beyond the first of each shared watch, and the responses saved so far. */

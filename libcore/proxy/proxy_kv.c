@@ -3,6 +3,7 @@
  * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response.
  * Callers without a token share their requests (proxy_anonymous.c), for responses that such a
  * caller has already been given. */
+#include "etcdserverpb.pb-c.h"
 #include "pb/shared_watch.h"
 #include "proxy/endpoint.h"
 #include "proxy/identity.h"
@@ -77,6 +78,23 @@ int proxy__probe_watch(struct proxy *p, struct key_range range, bool linearizabl
     struct pb_writer w = proxy__writer(p->alloc);
     pb_add_number(&w, PB_TXN_FOR_WATCH, 1);
     put_probe(&w, TXN_FAILURE, range, linearizable, 0);
+    return send_probe(p, &w, opts, slot);
+}
+
+int proxy__read_for_watch(struct proxy *p, const struct Etcdserverpb__RangeRequest *read,
+                          struct forward_opts *opts, struct forward **slot)
+{
+    const struct key_range range = {.key = bytes_of(read->key.data, read->key.len)};
+    struct pb_writer w = proxy__writer(p->alloc);
+    pb_add_number(&w, PB_TXN_FOR_WATCH, 1);
+    const size_t branch = pb_begin(&w, TXN_SUCCESS);
+    const size_t op = pb_begin(&w, OP_RANGE);
+    proxy__put_prefixed(&w, p->opts.key_prefix, range, KEY_FIELD, END_FIELD);
+    pb_add_number(&w, RANGE_REVISION, read->revision);
+    pb_add_number(&w, RANGE_SERIALIZABLE, 1);
+    pb_add_number(&w, RANGE_COUNT_ONLY, read->count_only);
+    pb_end(&w, op);
+    pb_end(&w, branch);
     return send_probe(p, &w, opts, slot);
 }
 

@@ -35,6 +35,7 @@ static void watcher_free(struct watcher *w)
     proxy__forward_cancel(&w->probe);
     proxy__forward_cancel(&w->ahead);
     if (w->group != NULL) proxy__group_leave(w);
+    proxy__mark_set(&w->mark, NULL);
     proxy__release(w->stream->hub->p, w, sizeof *w);
 }
 
@@ -138,9 +139,10 @@ static const char *objection(const struct watcher *w)
 }
 
 /* Go's client would resume a stream that has only failed, and so miss the new history's events. */
-static void end_abandoned(struct watcher *w, struct bytes checked)
+void proxy__watcher_abandoned(struct watcher *w, struct bytes checked)
 {
     const int64_t revision = proxy__revision(checked);
+    proxy__watcher_announce(w, 0);
     proxy__watcher_compacted(w, revision > 0 ? revision : 1);
 }
 
@@ -150,9 +152,9 @@ static void on_revision(void *arg, const struct outcome *o)
     if (o->code != GRPC_OK) {
         proxy__watcher_break(w); /* a watch outlasts the loss of a quorum */
     } else if (proxy__revision(o->response) < w->reached) {
-        end_abandoned(w, o->response);
+        proxy__watcher_abandoned(w, o->response);
     } else {
-        proxy__watcher_place(w);
+        proxy__watcher_check_mark(w);
     }
 }
 
@@ -173,7 +175,7 @@ static bool changes_lineage(struct watcher *w, struct bytes checked)
 {
     const int64_t before = w->lineage;
     const int64_t now = proxy__number(checked, PB_TXN_LINEAGE);
-    if (now != 0) w->lineage = w->stream->hub->lineage = now;
+    if (now != 0) w->lineage = now;
     return before != 0 && before != w->lineage;
 }
 
@@ -192,16 +194,16 @@ static void on_probed(void *arg, const struct outcome *o)
     w->election_ns = 0;
     s->header = proxy__header_parse(o->response);
     const char *reason = w == s->creating ? objection(w) : NULL;
-    if (changes_lineage(w, o->response)) {
-        end_abandoned(w, o->response);
-    } else if (reason != NULL) {
+    if (reason != NULL) {
         proxy__watcher_refuse(w, bytes_str(reason));
+    } else if (changes_lineage(w, o->response)) {
+        proxy__watcher_abandoned(w, o->response);
     } else if (proxy__group_sort(w, o->response) < 0) {
         proxy__stream_fail(s, bytes_str(PROXY_SHORT_OF_MEMORY));
     } else if (s->header.revision < w->reached) {
         check_revision(w);
     } else {
-        proxy__watcher_place(w);
+        proxy__watcher_check_mark(w);
     }
 }
 
@@ -233,7 +235,9 @@ static int create(struct stream *s, const struct watch_request *q)
     }
     int rc = map_u64_reserve(&s->watchers, 1);
     if (rc == 0) rc = proxy__group_join(w, q);
-    return rc < 0 ? rc : probe(w);
+    if (rc < 0) return rc;
+    proxy__watcher_take_position(w);
+    return probe(w);
 }
 
 /* --- progress --------------------------------------------------------------------------------- */
@@ -342,12 +346,25 @@ static bool takes_requests(struct stream *s)
     return s->creating == NULL && !s->failed && proxy__stream_writable(s);
 }
 
+static void end_failed(struct stream *s)
+{
+    size_t at = 0;
+    uint64_t id = 0;
+    void *w = NULL;
+    while (map_u64_next(&s->watchers, &at, &id, &w)) {
+        proxy__watcher_detach(w); /* which brings `next` up to date */
+        proxy__watcher_leave_position(w);
+    }
+    if (s->creating != NULL) proxy__watcher_leave_position(s->creating);
+    proxy__finish(s->call, GRPC_UNAVAILABLE, buf_bytes(&s->failure));
+}
+
 static void on_stream_job(struct job *job)
 {
     struct stream *s = LIST_OBJECT(job, struct stream, job);
     struct grpc_call *call = s->call->grpc;
     if (s->failed) {
-        proxy__finish(s->call, GRPC_UNAVAILABLE, buf_bytes(&s->failure));
+        end_failed(s);
         return;
     }
     /* Decided first, so that a flood of events does not keep a cancel request waiting. */

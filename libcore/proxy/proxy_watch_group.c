@@ -27,7 +27,7 @@ static struct batch **batches_of(const struct feed *f, size_t *count)
 
 static size_t batch_bytes(const struct batch *b)
 {
-    return sizeof *b + sizeof *b->events + b->events->len;
+    return sizeof *b + sizeof *b->events + b->events->len + proxy__mark_bytes(b->mark);
 }
 
 static void drop_oldest(struct feed *f)
@@ -42,6 +42,7 @@ static void drop_oldest(struct feed *f)
     hub->history_bytes -= batch_bytes(b);
     list_remove(&b->link);
     rcbuf_unref(b->events);
+    proxy__mark_set(&b->mark, NULL);
     alloc_free(hub->p->alloc, b, sizeof *b);
     if (++f->dropped < count) return;
     buf_consume(&f->batches, f->dropped * sizeof(struct batch *));
@@ -55,7 +56,8 @@ static void drop_history(struct feed *f)
 }
 
 /* Gives the events of a response, which must have some, or NULL without memory. */
-static struct rcbuf *copy_events(const struct alloc *alloc, struct bytes response, struct batch *b)
+static struct rcbuf *copy_events(const struct alloc *alloc, struct bytes response, struct batch *b,
+                                 struct bytes *last)
 {
     struct pb_reader r = pb_reader_of(response);
     struct bytes event;
@@ -63,6 +65,7 @@ static struct rcbuf *copy_events(const struct alloc *alloc, struct bytes respons
     while (proxy__next(&r, WATCHED_EVENTS, &event)) {
         b->last = proxy__number(proxy__field(event, EVENT_KV), KV_MOD_REVISION);
         if (bytes == 0) b->first = b->last;
+        *last = event;
         bytes += pb_len_size(WATCHED_EVENTS, event.len);
     }
     struct rcbuf *events = rcbuf_new(alloc, bytes);
@@ -77,7 +80,8 @@ static int add_batch(struct feed *f, struct bytes response)
 {
     struct watches *hub = f->group->hub;
     struct batch made = {.feed = f, .header = proxy__header_parse(response)};
-    made.events = copy_events(hub->p->opts.alloc, response, &made);
+    struct bytes last = BYTES_EMPTY;
+    made.events = copy_events(hub->p->opts.alloc, response, &made, &last);
     const bool valid = made.last >= f->next && made.last < INT64_MAX;
     struct batch *b = valid && made.events != NULL ? alloc_new(hub->p->alloc, sizeof *b) : NULL;
     if (b == NULL || buf_put(&f->batches, &b, sizeof(struct batch *)) < 0) {
@@ -89,6 +93,7 @@ static int add_batch(struct feed *f, struct bytes response)
      * resumed after it would miss the other parts. */
     if (made.header.revision > made.last && made.header.revision - PART_REVISIONS >= f->next)
         made.header.revision = made.last;
+    made.mark = proxy__mark_new(hub->p, last);
     *b = made;
     list_push_back(&hub->batches, &b->link);
     f->next = b->last + 1;
@@ -155,8 +160,7 @@ static size_t batches_for_response(struct batch *const *batches, size_t count)
 /* Of a watcher that was parked, and so was not checked when the feeds broke. */
 static bool may_have_missed_restore(const struct watcher *w)
 {
-    const struct feed *live = w->group->live;
-    return live == NULL || live->next <= w->reached || w->lineage != w->stream->hub->lineage;
+    return w->group->live == NULL || w->group->live_count != w->live_count;
 }
 
 void proxy__watcher_serve(struct watcher *w)
@@ -195,6 +199,7 @@ static void attach(struct watcher *w, struct feed *f)
 {
     proxy__watcher_detach(w);
     w->feed = f;
+    w->live_count = w->group->live_count;
     f->watcher_count++;
     proxy__watcher_serve(w);
 }
@@ -216,6 +221,7 @@ static struct feed *feed_new(struct group *g, int64_t start, const struct origin
         proxy__release(p, f, sizeof *f);
         return NULL;
     }
+    g->live_count += start == 0;
     if (start == 0) return f;
     list_push_back(&g->catch_ups, &f->in_group);
     list_push_back(&g->hub->catching_up, &f->in_hub);

@@ -114,5 +114,6 @@ void proxy__watcher_send(struct watcher *w, struct batch *const *batches, size_t
         send_parts(w->stream, parts, 1 + count);
     }
     w->next = last->last + 1;
+    if (last->mark != NULL) proxy__mark_set(&w->mark, last->mark);
     if (last->header.revision > w->stream->header.revision) w->stream->header = last->header;
 }

@@ -47,7 +47,6 @@ struct watches {
     uint64_t armed_ns;
     uint64_t progress_serial; /* counts the clients' progress requests */
     uint64_t events_shared;
-    int64_t lineage; /* the last that any check has reported; 0: none */
 };
 
 struct stream {
@@ -75,11 +74,13 @@ struct watcher {
     struct feed *feed;
     struct forward *probe;
     struct forward *ahead; /* shows the cluster a start in the future */
+    struct mark *mark;     /* of the last event that it was sent; may be NULL */
     int64_t asked_start;   /* sent on that call; 0: not yet */
     int64_t id;
     int64_t next;    /* all events before this revision are sent or unwanted */
     int64_t reached; /* the cluster has had this revision, whereas `next` may be in the future */
     int64_t lineage; /* the last that its checks have reported; 0: none */
+    uint64_t live_count;  /* its group's, when it last got a feed */
     uint64_t election_ns; /* for proxy__awaits_election() */
     bool from_now;
     bool progress;
@@ -93,6 +94,7 @@ struct group {
     struct key_range range;
     struct list waiting; /* watchers that are permitted and need a feed */
     struct feed *live;
+    uint64_t live_count; /* of all live feeds that it has had */
     struct list catch_ups;
     struct job job;
     size_t watcher_count;
@@ -104,6 +106,7 @@ struct batch {
     struct list link; /* in the hub's list */
     struct feed *feed;
     struct rcbuf *events; /* encoded as fields of a WatchResponse */
+    struct mark *mark;    /* of the last one; may be NULL */
     struct header header;
     int64_t first;
     int64_t last;
@@ -139,6 +142,7 @@ void proxy__watcher_announce(struct watcher *w, int64_t live_next);
 /* These free the watcher, and report the reason to its client. */
 void proxy__watcher_refuse(struct watcher *w, struct bytes reason);
 void proxy__watcher_compacted(struct watcher *w, int64_t revision);
+void proxy__watcher_abandoned(struct watcher *w, struct bytes checked); /* its history is gone */
 void proxy__watcher_fail(struct watcher *w, const struct outcome *o);
 /* Takes the watcher off its feed; it resumes at the next tick. */
 void proxy__watcher_break(struct watcher *w);
@@ -151,6 +155,23 @@ void proxy__stream_fail(struct stream *s, struct bytes text);
 /* Lets the cluster cancel an announced watcher that starts in the future.
  * Errors: E_NOMEM, E_BUSY. */
 int proxy__watcher_check_start(struct watcher *w);
+
+/* --- proxy_watch_mark.c ----------------------------------------------------------------------- */
+
+/* Gives the mark of an encoded event, or NULL if it has none or memory is short. */
+struct mark *proxy__mark_new(struct proxy *p, struct bytes event);
+size_t proxy__mark_bytes(const struct mark *m);
+/* Drops the reference in `*slot`, and stores a new one to `m`. Either may be NULL. */
+void proxy__mark_set(struct mark **slot, struct mark *m);
+/* Places a detached and permitted watcher, or cancels it if its last event has left the history. */
+void proxy__watcher_check_mark(struct watcher *w);
+
+/* --- proxy_watch_position.c ------------------------------------------------------------------- */
+
+/* Keeps what a watcher of a failed stream has seen, unless memory is short. */
+void proxy__watcher_leave_position(const struct watcher *w);
+/* Gives that to a new watcher, if it continues such a one. */
+void proxy__watcher_take_position(struct watcher *w);
 
 /* --- proxy_watch_send.c ----------------------------------------------------------------------- */
 

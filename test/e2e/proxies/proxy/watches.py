@@ -1,11 +1,13 @@
 """Shared watches: what each watcher gets, how many watches the cluster has, and failures."""
 import os
 import random
+from itertools import islice
 
 import h2
 from cluster import Cluster, upstream
+from disks import copy_tree
 from harness import Member, expect, expect_in, until
-from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Watch,
+from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Response, Watch,
                      await_lineage, client, metric, paused, revision, rolled_back, setup, three,
                      watches_at)
 from raw import message, op_put
@@ -140,6 +142,31 @@ def a_restore_cancels_the_watches_that_it_has_passed(folder):
         expect(watch.values(1), ["lost"])
     ended = watch.next()
     expect((ended.canceled, ended.compacted), (True, 3))
+
+
+def a_copied_directory_cancels_the_watches_whose_last_event_it_lacks(folder):
+    m, proxy, direct, _ = setup(folder, "--namespace=in/")
+    watches = {key: Watch(proxy).create(key).create(key) for key in ("put", "del", "a", "b")}
+    for key in watches:
+        direct.put(f"in/{key}", "saved")
+    direct.delete("in/b")
+    with paused(proxy):
+        m.stop()
+        copy_tree(m.data, f"{folder}/copy")
+        direct = client(m.start())
+    direct.put("in/put", "lost")
+    direct.delete("in/del")
+    for key, watch in watches.items():
+        watch.events(2 if key == "a" else 4)
+    with paused(proxy):
+        m.kill()
+        copy_tree(f"{folder}/copy", m.data)
+        direct = client(m.start())
+        last = max(revision(direct.put(f"in/{key}", "new")) for key in ("put", "x", "a", "b"))
+    for watch in (watches["put"], watches["del"]):
+        expect({(r.id, r.compacted) for r in (watch.next(), watch.next())}, {(0, last), (1, last)})
+    for key in "ab":
+        expect({e.value for got in watches[key].events(2).values() for e in got}, {"new"})
 
 
 def a_restore_cancels_the_watches_that_were_not_read(folder):
@@ -288,6 +315,37 @@ def streams_end_when_the_cluster_stays_away(folder):
     expect(led.end(), NO_LEADER)
 
 
+def a_client_that_resumes_after_its_stream_has_ended_is_checked(folder):
+    m, proxy, _, _ = setup(folder)
+    with paused(proxy):
+        m.stop()
+        copy_tree(m.data, f"{folder}/copy")
+        m.start()
+    lost = revision(client(m).put("k", "lost"))
+    link = CLIENTS.enter_context(h2.connect(proxy, h2.PREFACE + h2.frame(h2.SETTINGS)))
+    received = h2.frames(CLIENTS.enter_context(link.makefile("rb")))
+
+    def watch(stream, start):
+        """Returns the response after that of the creation."""
+        create = message((1, message((1, "k"), (3, start))))
+        link.sendall(h2.call("/etcdserverpb.Watch/Watch", create, stream))
+        body = (byte for kind, _, _, data in received if kind == h2.DATA for byte in data)
+        responses = (Response(bytes(islice(body, int.from_bytes(islice(body, 5), "big"))))
+                     for _ in range(2))
+        expect(next(responses).created, True)
+        return next(responses)
+
+    expect(watch(1, lost).events[0].value, "lost")
+    m.kill()
+    next(flags for kind, flags, _, _ in received if kind == h2.HEADERS and flags & h2.END_STREAM)
+    copy_tree(f"{folder}/copy", m.data)
+    with paused(proxy):
+        direct = client(m.start())
+        last = max(revision(direct.put("k", "new")) for _ in range(2))
+    expect(watch(3, lost + 1).compacted, last)
+    expect(watch(5, last).events[0].value, "new")
+
+
 def only_streams_that_require_a_leader_end_without_one(folder):
     group = three(folder)
     proxy = Proxy(folder, [group[0]]).start()
@@ -406,6 +464,7 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          clients_that_do_not_read_keep_no_other_out,
          a_restore_cancels_the_watches_that_were_ahead_of_it,
          a_restore_cancels_the_watches_that_it_has_passed,
+         a_copied_directory_cancels_the_watches_whose_last_event_it_lacks,
          a_watcher_of_a_future_revision_survives_a_restart,
          a_watcher_of_an_abandoned_history_is_canceled,
          a_quiet_watcher_that_falls_behind_needs_no_older_revision]
@@ -414,6 +473,7 @@ LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_lea
         an_idle_watcher_resumes_after_a_compaction, clients_that_do_not_read_keep_few_watches,
         progress_that_overtakes_events_loses_none,
         a_member_that_lags_is_not_taken_for_a_restored_one,
+        a_client_that_resumes_after_its_stream_has_ended_is_checked,
         a_restore_cancels_the_watches_that_were_not_read]
 NEED_OUR_MEMBERS = [a_restore_cancels_the_watches_that_it_has_passed,  # upstream's have no lineage
                     a_watcher_of_an_abandoned_history_is_canceled]
