@@ -101,12 +101,12 @@ static int on_response(struct watching *w, int rc, struct errmsg *em)
     return is_status && r->created ? print_canceled(w, em) : show(w, t, em);
 }
 
-static int cancel_all(struct watching *w, int rc, struct errmsg *em)
+static int cancel_all(struct watching *w, int rc, const char *reason, struct errmsg *em)
 {
     int status = CLI_OK;
     while (status == CLI_OK && !list_empty(&w->follower.watch.watchers)) {
         (void)list_pop_front(&w->follower.watch.watchers);
-        tell_canceled(w, rc, NULL);
+        tell_canceled(w, rc, reason);
         status = print_canceled(w, em);
     }
     return status;
@@ -130,10 +130,7 @@ static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
         return CLI_BAD_REVISION;
     }
     if (f->response != NULL || rc == E_AGAIN) return status;
-    if (f->gap == FOLLOW_NO_GAP) return cancel_all(w, rc, em);
-    /* upstream continues too, but in silence */
-    cli_warn(&w->ctl->err, "%s; changes may have been missed", why.text);
-    return CLI_OK;
+    return cancel_all(w, rc, f->gap != FOLLOW_NO_GAP ? why.text : NULL, em);
 }
 
 static int watch_one(struct watching *w, struct watch_target *t, struct errmsg *em)

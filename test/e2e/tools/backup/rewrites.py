@@ -199,15 +199,10 @@ class GoClientOfTheProxy(GoClient):
 
 
 class Watch(Watcher):
-    """It reports a gap in a warning and continues, unless the revision is compacted."""
-    WARNING = "changes may have been missed"
-    ending = f"{Watcher.ending}|{WARNING}"
+    ending = f"{Watcher.ending}|but this is cluster|as after a restore"
 
     def start(self, endpoints):
         return self.ctl(f"{BIN}/etcd-ctl", endpoints, "watch", "--prefix", PREFIX, self.start_at)
-
-    def error(self):
-        return super().error() or (self.WARNING in self.client.output() and self.WARNING)
 
 
 class WatchWithAResumeFile(Watcher):
@@ -270,8 +265,7 @@ BEHIND, PASSED = "before the old revision", "past the old revision"
 
 # A member sees only a start revision, which a watch of its own history could have too.
 # doc/reference/known-problems.md has these cells.
-MISSES = {(directories_copied_back, GoClientOfTheProxy, PASSED),
-          *itertools.product([a_restore_on_each_machine], [GoClient, ApiServer], [PASSED]),
+MISSES = {*itertools.product([a_restore_on_each_machine], [GoClient, ApiServer], [PASSED]),
           *itertools.product([directories_copied_back], [GoClient, ApiServer], [BEHIND, PASSED])}
 SHORT = {(an_undone_restore, WatchWithAResumeFile, BEHIND)}
 

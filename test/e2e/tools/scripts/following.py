@@ -126,15 +126,15 @@ def a_compacted_last_event_is_no_gap(folder, column):
     f.await_source()
 
 
-def a_plain_watch_continues_in_another_cluster(folder):
+def a_plain_watch_ends_in_another_cluster(folder):
     """That cluster is behind, so upstream's watch would skip its next events."""
     f = Following(folder, "plain watch")
     other = another_cluster(folder, 0)
     with f.away():
         f.source = other
-    f.command.wait_for("changes may have been missed")
-    other.ctl("put", "p/c", "new")
-    f.await_source()
+    done = f.result()
+    expect(done.returncode, 5, done.stderr)
+    expect_in("but this is cluster", done.stderr)
 
 
 def delete_extra_follows_into_another_cluster(folder):
@@ -354,7 +354,7 @@ def try_ends_without_a_majority(folder):
 
 
 def add(tap):
-    for case in (a_script_may_replace_the_resume_file, a_plain_watch_continues_in_another_cluster,
+    for case in (a_script_may_replace_the_resume_file, a_plain_watch_ends_in_another_cluster,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
                  delete_extra_needs_the_lineage, a_stream_asks_for_the_lineage_once,
