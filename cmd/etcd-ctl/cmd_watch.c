@@ -4,9 +4,9 @@
 #include "base/err.h"
 #include "cli/txn.h"
 #include "following.h"
+#include "hangup.h"
 #include "input.h"
 #include "keys/call.h"
-#include "hangup.h"
 #include "watch_output.h"
 
 enum {
@@ -118,7 +118,8 @@ static int hear(struct watching *w, uint64_t until_ns, struct errmsg *em)
     struct follower *f = &w->follower;
     struct errmsg why = {""};
     int status = CLI_OK;
-    int rc = w->hangup.seen || w->output.failed ? E_INTR : ctl_follow_next(w->ctl, f, until_ns, &why);
+    int rc = w->hangup.seen || w->output.failed ? E_INTR
+                                                : ctl_follow_next(w->ctl, f, until_ns, &why);
     /* An end or a gap is reported after the events that precede it. */
     if (rc < 0 && rc != E_AGAIN) status = watch_output_drain(&w->output, em);
     if (status != CLI_OK) return status;
@@ -267,7 +268,8 @@ static int set_script_flags(struct watching *w, struct cli_call *call, struct wa
     if (!resumes) return CLI_OK;
     if (v->resume_file.len == 0)
         return cli_fail(em, CLI_BAD_ARGS, "`--resume-file` needs a file name");
-    w->output.resume = (struct resume){.path = cli_text(v->resume_file), .warn = print_warning, .warn_arg = &w->ctl->err};
+    w->output.resume = (struct resume){
+        .path = cli_text(v->resume_file), .warn = print_warning, .warn_arg = &w->ctl->err};
     if (t->command.count == 0 && cli_out_is_pipe(&w->ctl->out))
         return cli_fail(em, CLI_BAD_ARGS,
                         "`--resume-file` cannot know which events the reader of a pipe has "

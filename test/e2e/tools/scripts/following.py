@@ -81,7 +81,8 @@ def with_a_copy(folder, column, last):
     f.await_source()
     f.reached = saved_in(f.position)
     if column == "mirror":  # which records its last event after the checkpoint
-        until(lambda: f"\n{f.reached:016x}" in Path(f"{f.position}.lineage").read_text(), "the mark")
+        until(lambda: f"\n{f.reached:016x}" in Path(f"{f.position}.lineage").read_text(),
+              "the mark")
     return f
 
 
