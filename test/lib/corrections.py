@@ -1,4 +1,4 @@
-"""Ties each row of doc/reference/corrected-faults.md to a case that fails on upstream.
+"""Ties each corrected fault in doc/reference/differences.md to a case that fails on upstream.
 
     @corrects("A range with `keys_only` reports lease 0")  # the beginning of the row
     def keys_only_reports_leases(folder):

@@ -8,7 +8,7 @@ from pathlib import Path
 from examples import read
 from harness import BIN, ROOT, Member, expect
 from manual import BLOCK, PAGES, text_of
-from references import anchors
+from references import anchors, section
 
 # A quotation that begins with one of these words is a command, and no text of our programs.
 COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|kubectl|ulimit|kill|"
@@ -128,8 +128,8 @@ def deletions_stop_at_an_error(_folder):
 
 def corrected_faults_have_cases(_folder: str) -> None:
     """See test/lib/corrections.py. A function that its file names only once is not registered."""
-    rows = re.findall(r"^\| (?!\*\*|upstream's fault )(.*?) \|",
-                      text_of("reference/corrected-faults"), re.M)
+    table = section(f"{ROOT}/doc/reference/differences.md", "upstreams-faults-that-we-correct")
+    rows = re.findall(r"^\| (?!\*\*|upstream's fault )(.*?) \|", table, re.M)
     marks = {mark for source in map(Path.read_text, Path(ROOT, "test/e2e").rglob("*.py"))
              for mark, function in re.findall(r'^@corrects\("(.*)"\)\ndef (\w+)', source, re.M)
              if source.count(function) > 1}

@@ -158,7 +158,7 @@ def responses_match(folder, program):
     with open(os.path.join(HERE, "matrix.tsv"), encoding="utf-8") as table:
         expected = table.read().splitlines()
     seen = measure(folder, program and program())
-    if program is None:  # see doc/spec/deviations.md
+    if program is None:  # see doc/reference/differences.md
         seen = [re.sub(r"\t\d+ [^\t]+", "\tends without a response", line)
                 if line.startswith("Election/Observe") else line for line in seen]
     wrong = [f"\n- {want}\n+ {got}" for want, got in zip(expected, seen) if want != got]
