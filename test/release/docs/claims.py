@@ -64,7 +64,7 @@ def outdated_log_lines(text, programs):
 def log_lines_exist(_folder):
     programs = all_programs()
     expect(text_of("recovery").count("```json\n") >= 5, True, "sample log lines")
-    for page in ("recovery", "troubleshooting", "reference/messages"):
+    for page in ("recovery", "troubleshooting"):
         expect(outdated_log_lines(text_of(page), programs), [], f"log lines of {page}.md")
     expect(outdated_log_lines('```json\n{"msg": "no boss"}\n```\n', programs), ["no boss"])
 

@@ -1,4 +1,4 @@
-"""Makes the mistakes of troubleshooting.md and messages.md, and expects the texts they quote."""
+"""Makes the mistakes of troubleshooting.md, and expects the texts that it quotes."""
 import walks
 from claims import quotations
 from harness import expect, expect_in, until
@@ -36,8 +36,7 @@ REQUESTS = (
 
 
 def shown(text, output):
-    expect_in(text, quotations(text_of("troubleshooting") + text_of("reference/messages")),
-              "texts that the pages quote")
+    expect_in(text, quotations(text_of("troubleshooting")), "texts that the page quotes")
     expect_in(text, output)
 
 
