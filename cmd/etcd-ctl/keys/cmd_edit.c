@@ -37,11 +37,12 @@ struct edit {
 static volatile sig_atomic_t running_editor;
 static struct bytes last_words;
 
-/* A terminal sends Ctrl-C to the editor too, which decides what it means. */
+/* A terminal sends Ctrl-C to the editor too, which decides what it means. The editor has to leave
+ * the screen before the file's name is printed there. */
 static void on_stop(int number)
 {
     if (running_editor > 0 && number == SIGINT) return;
-    if (running_editor > 0) (void)kill(running_editor, number);
+    if (running_editor > 0 && kill(running_editor, number) == 0) (void)child_wait(running_editor);
     (void)file_write_fd(STDERR_FILENO, last_words);
     signals_release_stop(on_stop);
     signals_deliver(number);
@@ -102,12 +103,14 @@ static const char *chosen_editor(void)
 }
 
 /* The variable is a command line, such as "code --wait". The path is an argument of the shell, so
- * that no key becomes code. The shell must outlive a Ctrl-C that the editor survives. */
+ * that no key becomes code. A single command replaces the shell, so that signals reach it.
+ * Otherwise the shell must outlive a Ctrl-C that the editor survives. */
 static int run_editor(const struct edit *e, struct errmsg *em)
 {
     const char *editor = chosen_editor();
+    const char *start = strpbrk(editor, ";&|(=\n") == NULL ? "exec" : "trap : INT;";
     struct bytes words[] = {bytes_str("/bin/sh"), bytes_str("-c"),
-                            ctl_format(e->ctl, "trap : INT; %s \"$@\"", editor), bytes_str("sh"),
+                            ctl_format(e->ctl, "%s %s \"$@\"", start, editor), bytes_str("sh"),
                             bytes_str(e->path)};
     const struct cli_words command = {words, sizeof words / sizeof *words};
     const struct child_streams streams = {.in = STDIN_FILENO, .out = -1, .err = -1};

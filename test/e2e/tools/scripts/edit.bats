@@ -60,6 +60,22 @@ stays_with() {
     assert_equal "$(stored /e/kept)" old.
 }
 
+@test "edit: a signal for the command alone ends the editor first" {
+    mkfifo started
+    cat >editor <<'END'
+#!/bin/sh
+trap 'echo editor has ended; exit' TERM
+echo >started
+while [ -e started ]; do :; done
+END
+    chmod +x editor
+    TMPDIR=$PWD VISUAL='./editor --flag' "$BIN/etcd-ctl" --endpoints="$ENDPOINT" edit /e/x &>said &
+    read -r <started
+    kill $!
+    wait $! || rm started
+    assert_equal "$(tail -n 2 said | cut -d ';' -f 1)" $'editor has ended\ninterrupted'
+}
+
 @test "edit: Ctrl-C belongs to the editor" {
     TMPDIR=$PWD VISUAL='kill -INT $PPID $$; echo new >' \
         run -0 env --default-signal=INT etcd-ctl edit /e/typed
