@@ -58,6 +58,10 @@ static int roll_back(struct ctl *ctl, const struct cli_call *call, struct errmsg
         cli_printf(&ctl->err,
                    "%s%" PRIu64 " key(s) were rolled back; --rev %" PRId64 " undoes that\n",
                    c.out.doubt_until > 0 ? "at least " : "", c.out.done, c.plan.stored_revision);
+    if (rc == 0 && rules.is_one_key && past.total == 0 && c.plan.stored_count == 0)
+        cli_warn(&ctl->err,
+                 "the key %s exists neither now nor at that revision; a prefix ends with a slash",
+                 ctl_quoted(rules.prefix).text);
     key_pager_close(&past);
     change_deinit(&c);
     if (rc < 0 || c.plan.notes[PLAN_NOTE_SKIPPED].count == 0) return c.out.status;
@@ -70,9 +74,9 @@ static int check_arguments(struct cli_call *call, struct errmsg *em)
     const struct plan_rules rules = rules_of(call);
     const char *problem = change_check_prefix(&rules);
     if (call->args.count + ctl_flag_given(call, "prefix") > 1)
-        return cli_fail(
-            em, CLI_BAD_ARGS,
-            "rollback takes one key, one prefix that ends with a slash, or `--prefix P`");
+        return cli_fail(em, CLI_BAD_ARGS,
+                        "rollback takes one key, or one prefix that ends with a slash; its "
+                        "`--prefix` is not a switch, but takes a prefix in place of that argument");
     if (problem != NULL) return cli_fail(em, CLI_BAD_ARGS, "%s", problem);
     if (v->revision <= 0) return cli_fail(em, CLI_BAD_ARGS, "rollback needs a positive `--rev`");
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)

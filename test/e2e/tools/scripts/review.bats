@@ -57,6 +57,10 @@ deleted() { printf -- '--- %s\n+++ /dev/null\n@@ -1 +0,0 @@\n-%s\n' "$1" "$2"; }
     assert_output "! k/port"
     run -0 etcd-ctl rollback k/new --rev "$before"
     assert_output "- k/new"
+    run -0 etcd-ctl rollback k --rev "$before"
+    assert_output --partial '"k" exists neither now nor at that revision'
+    run -128 etcd-ctl rollback k/ --prefix --rev "$before"
+    assert_output --partial "not a switch"
     assert_equal "$(pairs k/)" "k/port=1 k/port/a=2 k/ports=2"
     run -128 etcd-ctl rollback "" --rev "$before"
     run -128 etcd-ctl rollback k/port --prefix k/ --rev "$before"
