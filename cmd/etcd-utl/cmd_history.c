@@ -63,14 +63,40 @@ static int fetch_value(void *changes, struct bytes key, struct offline_event_id 
     return offline_changes_value(changes, id, out, em);
 }
 
+/* `wal_dir` may be NULL. */
+static int open_changes(struct utl *u, struct bytes file, const char *wal_dir,
+                        struct offline_changes *changes, struct errmsg *em)
+{
+    const int rc = wal_dir != NULL ? open_base(u, file, wal_dir, &changes->db, em)
+                                   : offline_tool_open(&u->tool, file, &changes->db, em);
+    return rc < 0 ? rc : offline_changes_open(changes, wal_dir, em);
+}
+
+/* The archive of a directory of backups has the latest changes. It was not asked for, so a backup
+ * is still read if the two do not fit. */
+static int open_with_own_archive(struct utl *u, struct bytes file, struct offline_changes *changes,
+                                 struct errmsg *em)
+{
+    const struct offline_opts *o = &u->tool.opts;
+    const struct backup_dir backups = {o->disk, o->alloc, cli_text(file)};
+    struct wal_path archive;
+    if (backup_archive_beside(&backups, &archive) && !offline_is_data_dir(o, backups.path)) {
+        const int rc = open_changes(u, file, archive.text, changes, em);
+        if (rc == 0 || rc == E_INTR) return rc;
+        utl_progress_end(u);
+        cli_warn(&u->err, "leaving out %s: %s", archive.text, em->text);
+        em->text[0] = '\0';
+        offline_changes_close(changes);
+    }
+    return open_changes(u, file, NULL, changes, em);
+}
+
 static int show(struct utl *u, struct bytes file, struct bytes replay, struct offline_history *h)
 {
     struct offline_changes *changes = h->arg;
     struct errmsg *em = h->em;
-    const char *wal_dir = replay.len > 0 ? restore_source_segments(u, replay) : NULL;
-    int rc = wal_dir != NULL ? open_base(u, file, wal_dir, &changes->db, em)
-                             : offline_tool_open(&u->tool, file, &changes->db, em);
-    if (rc == 0) rc = offline_changes_open(changes, wal_dir, em);
+    int rc = replay.len > 0 ? open_changes(u, file, restore_source_segments(u, replay), changes, em)
+                            : open_with_own_archive(u, file, changes, em);
     if (rc == 0) rc = offline_changes_scan(changes, &h->range, offline_history_add, h, em);
     utl_progress_end(u);
     h->compacted = changes->compacted;

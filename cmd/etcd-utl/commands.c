@@ -150,11 +150,13 @@ static const char HISTORY_DETAILS[] =
     "With --replay, a WAL is applied to a temporary copy of a backup, which adds the later "
     "changes, even those that the cluster has compacted. Only they have a USER, and for a "
     "deletion a CAUSE: key, range or lease. A directory of backups then stands for the oldest "
-    "one that the WAL continues. To read such a revision, give it to `etcd-utl snapshot restore "
+    "one that the WAL continues, and its archive wal is the default. To read such a revision, give "
+    "it to `etcd-utl snapshot restore "
     "--replay --to-revision`.\n\n"
     "Examples:\n"
     "  etcd-utl history backup.db /app/port -p\n"
-    "  etcd-utl history backups /jobs/ --prefix --replay backups/wal";
+    "  etcd-utl history backups /jobs/ --prefix\n"
+    "  etcd-utl history backup.db /jobs/7 --replay default.etcd";
 
 static const char CHECK_DETAILS[] =
     "Verify the data directory of a stopped member, or a single store or snapshot. This checks "

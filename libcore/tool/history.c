@@ -269,6 +269,15 @@ static int put_changes(struct offline_history *h, bool *owes_cut)
     return rc;
 }
 
+static void note_absence(const struct offline_history *h)
+{
+    const struct bytes key = h->range.key;
+    const bool lacks_flag = !h->values->prefix && key.data[key.len - 1] == '/';
+    cli_printf(h->err, "note: no change of %s was found%s\n",
+               h->values->prefix ? "keys with this prefix" : "this key",
+               lacks_flag ? "; for the keys below it, add --prefix" : "");
+}
+
 int offline_history_print(struct offline_history *h)
 {
     if (h->compacted == 1) h->compacted = 0; /* no change has that revision */
@@ -276,8 +285,6 @@ int offline_history_print(struct offline_history *h)
     int rc = h->by_key != NULL ? select_changes(h) : 0;
     if (rc == 0 && h->by_revision != NULL) rc = put_changes(h, &owes_cut);
     if (rc == 0 && owes_cut) put_cut(h);
-    if (rc == 0 && h->by_revision == NULL && h->format == CLI_SIMPLE)
-        cli_printf(h->err, "note: no change of %s was found\n",
-                   h->values->prefix ? "keys with this prefix" : "this key");
+    if (rc == 0 && h->by_revision == NULL && h->format == CLI_SIMPLE) note_absence(h);
     return rc;
 }

@@ -36,7 +36,9 @@ static int refuse(const struct recovery *c, struct errmsg *em)
     const struct errmsg cause = *em;
     r->meets_gap = c->log.gap.text[0] != '\0';
     r->index = c->done.index;
-    if (c->done.revision == 0) {
+    if (c->observer.made != NULL) { /* it is not a restore */
+        errmsg_set(em, "cannot replay %s: %s", r->wal_dir, cause.text);
+    } else if (c->done.revision == 0) {
         errmsg_set(em,
                    "cannot replay %s: %s; only revision %" PRId64 " (index %" PRIu64
                    ") can be restored, without --replay",

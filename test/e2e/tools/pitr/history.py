@@ -168,6 +168,7 @@ def a_reader_gets_the_whole_history(folder, variable=None, proxy_variable=False)
 def prints_lines_and_differences(folder):
     server = member(folder)
     expect(online(server, "k").stderr, "note: no change of this key was found\n")
+    expect_in("add --prefix", online(server, "k/").stderr)
     for words in (("put", "k", "a\n"), ("put", "k", "b\n"), ("put", "k", "cc\n"), ("del", "k"),
                   ("put", "k\x1b", "v")):
         server.ctl(*words)
@@ -240,6 +241,29 @@ def a_replay_adds_users_and_causes(folder):
     refused(1, "needs a backup", "etcd-utl", "history", server.data, "x", "--replay", server.data)
 
 
+def a_directory_of_backups_brings_its_archive(folder):
+    server, backups = member(folder), f"{folder}/backups"
+
+    def history():
+        done = run("etcd-utl", "history", backups, "k", "-w", "jsonl")
+        return [(line["revision"], line.get("cause")) for line in changes(done.stdout)], done.stderr
+
+    server.ctl("put", "k", "v")
+    server.ctl("backup", backups)
+    server.ctl("del", "k")
+    server.ctl("put", "other", "commits it")
+    run("etcd-wal", "archive", server.data, f"{backups}/wal")
+    expect(history()[0], [(2, None), (3, "key")])
+    server.ctl("put", "k", "v")
+    server.ctl("backup", backups)
+    lines, messages = history()
+    expect(lines, [(2, None), (3, None), (5, None)], "the archive ends before the newest backup")
+    expect_in(f"leaving out {backups}/wal: ", messages)
+    server.ctl("snapshot", "save", f"{folder}/backup.db")
+    refused(1, "before the snapshot\n", "etcd-utl", "history", f"{folder}/backup.db", "k",
+            "--replay", f"{backups}/wal")
+
+
 def a_damaged_wal_is_read_up_to_the_damage(folder):
     server = member(folder)
     server.ctl("put", "k", "saved")
@@ -258,7 +282,7 @@ def a_damaged_wal_is_read_up_to_the_damage(folder):
 
 def add(tap):
     for case in (prints_lines_and_differences, agrees_with_a_model, a_replay_adds_users_and_causes,
-                 a_damaged_wal_is_read_up_to_the_damage):
+                 a_directory_of_backups_brings_its_archive, a_damaged_wal_is_read_up_to_the_damage):
         tap.case(f"history: {case.__name__.replace('_', ' ')}", case)
     tap.case("history: a reader gets the whole history through the proxy",
              a_reader_gets_the_whole_history, None, None)
