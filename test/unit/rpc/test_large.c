@@ -497,6 +497,26 @@ static void an_awaited_compaction_passes_a_range_that_stays_whole(void **state)
     end_whole_range(&w);
 }
 
+static void a_range_is_copied_at_once_from_half_of_the_quota_on(void **state)
+{
+    struct world w;
+    static struct rpc_fixture f;
+    const uint64_t half = APPLY_QUOTA_BYTES_DEFAULT / 2;
+    begin_stalled(&w, ask_range, INT32_MAX);
+    rpc_fixture_init(&f, &w.heap.alloc);
+    w.member.apply = f.member.apply;
+    apply_set_store_bytes(w.member.apply, half - 1);
+    pass_ms(&w, 0);
+    assert_int_equal(memory->used, 0);
+    apply_set_store_bytes(w.member.apply, half);
+    pass_ms(&w, 0);
+    assert_true(memory->used > 0);
+    await_compaction(&w);
+    w.member.apply = NULL;
+    rpc_fixture_deinit(&f);
+    end_whole_range(&w);
+}
+
 static void an_awaited_compaction_passes_a_txn_that_stays_whole(void **state)
 {
     struct world w;
@@ -732,6 +752,7 @@ int main(void)
         cmocka_unit_test(an_answer_whose_rows_went_is_reset),
         cmocka_unit_test(a_client_that_goes_leaves_nothing),
         cmocka_unit_test(an_awaited_compaction_passes_a_range_that_stays_whole),
+        cmocka_unit_test(a_range_is_copied_at_once_from_half_of_the_quota_on),
         cmocka_unit_test(an_awaited_compaction_passes_a_txn_that_stays_whole),
         cmocka_unit_test(a_slow_reader_is_copied_before_its_pin_is_broken),
         cmocka_unit_test(a_reader_may_pause_for_any_time),
