@@ -2,9 +2,10 @@
  *
  * A large response is made as its client reads, and pins its revision until then. Upstream has the
  * whole response in memory, so neither a compaction nor a defragmentation waits for a client. Here
- * the unsent part is copied, which ends the pin: at once if a client waits for that compaction or
- * for a defragmentation, and otherwise in time before the pin is broken. The copy goes into memory,
- * or if it does not fit there, into a file (spool_file.h).
+ * the unsent part is copied, which ends the pin. That happens at once if a client waits for that
+ * compaction or for a defragmentation, or if the store fills half of its quota, and otherwise in
+ * time before the pin is broken. The copy goes into memory, or if it does not fit there, into a
+ * file (spool_file.h).
  *
  * A response that has not been read since the compaction is copied after the others, and may fill
  * only half of the memory for copies, so that stalled clients cannot crowd out those that read.
