@@ -4,6 +4,15 @@ A later line replaces an earlier one of the same case and seed. A pass holds for
 inputs.py under which it ran, or on request for later commits too. A failure outlasts changes of
 the sources, so that a fix meets it.
 `python3 ledger.py FILE` prints the parts that have such a failure.
+
+With SINCE=COMMIT, a pass at that commit or a later one holds while the settings, the system and the
+files of the case's own suite stay the same. It is not carried over if a case of its part has failed
+at that commit or later, if the tree had uncommitted changes, or if it is the lint's.
+
+The release check also replays the failures of the parts that only a search has. A failure under
+other settings, or of a renamed case, is named but not replayed. A case is not recorded if one of
+its sources was edited during the run. The file has no paths, so another clone on the same system
+can use a copy.
 """
 import collections
 import itertools

@@ -1,4 +1,8 @@
-"""Decides which cases a long run still needs, and in which order and groups it starts them."""
+"""Decides which cases a long run still needs, and in which order and groups it starts them.
+
+The cases of all parts form one queue, in which earlier failures come first. Cases that must keep
+pace with real timers run one at a time. A program that does not use Tap counts as one case.
+"""
 import dataclasses
 import os
 import random

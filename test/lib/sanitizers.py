@@ -5,6 +5,12 @@ fails it, even if nobody looks at the exit code of that process.
 
 $SANITIZED=1 says that $BIN has the programs under ASan and UBSan, and leaves out the cases that
 test/unsanitized lists. $SANITIZED=0 runs only those. Without the variable, all cases run.
+
+Sanitized servers are stopped in order at the end of a case, so that leaks show; a process under
+strace looks for none. In the short form, programs that only serve a case are the ordinary ones
+(harness.HELPERS). Ordinary programs run with MALLOC_PERTURB_, except in the cases that measure
+memory or time. The slabs and the table of leases reuse a freed place at once, so ASan can miss a
+stale pointer into them.
 """
 import contextlib
 import functools

@@ -3,6 +3,10 @@
 
 The seed decides between the last two: a long run with any but the fixed one is a search. So the
 replay of a failed seed has the size with which it failed. In shell: `sizes.py GATE RELEASE SEARCH`.
+
+Random volume belongs to the search. The release check plays few random rounds, but each kind of
+fault at least once, and every enumerated position of a cut or of damage. Only two suites sample:
+`power` takes nine of the flushes of a phase, and the stories of `dirs` draw a few failpoints.
 """
 import os
 import sys

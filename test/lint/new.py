@@ -11,6 +11,9 @@ only the findings on lines that were added since the base commit. It needs that 
 the same as in that commit, unless .clang-tidy has changed.
 $RUFF names ruff, with mypy beside it, and $TIDY_FLAGS holds the compiler flags.
 Output is TAP.
+
+The gate checks only what has changed since the last release, so only the part `tidy` notices a
+header that no longer compiles alone because another has dropped an include.
 """
 import argparse
 import collections

@@ -3,6 +3,11 @@
 A fault lasts until the members that should still work have shown progress, and is over when all
 members have. Nothing depends on how long that takes. Our members must compare their data, and never
 find a difference.
+
+Partitions go through proxies of the test, so they need no root. A checker compares every response
+with the events that the watchers saw. The gate injects each kind of fault once. The long runs
+inject more, and repeat the run under TSan and in mixed clusters, where no write may be applied
+twice.
 """
 import os
 import random
