@@ -131,7 +131,7 @@ void apply__note_from_key(struct bytes *lowest, const Etcdserverpb__DeleteRangeR
 /* Drops what is in progress; the result stays. Safe at any time after init. */
 void apply__txn_deinit(struct apply_txn *x);
 
-/* Asserts that a paused txn holds no read transaction (doc/decisions/pauses.md). */
+/* Asserts that a paused txn holds no read transaction (doc/dev/design.md). */
 void apply__txn_assert_no_reader(const struct apply_txn *x);
 
 /* Shared by the phases: */

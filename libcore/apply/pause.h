@@ -1,4 +1,4 @@
-/* Where an entry can be paused, and what it may hold there. See doc/decisions/pauses.md.
+/* Where an entry can be paused, and what it may hold there. See doc/dev/design.md.
  *
  * Thread: the apply actor. */
 #ifndef APPLY_PAUSE_H

@@ -8,7 +8,7 @@
  *     dense      zstd, level 1   zstd, level 1, with the dictionary, or without if that is smaller
  *
  * Readers accept each codec of their format in any row, so these choices can change without a new
- * format. doc/decisions/store-format.md has the reasons for them. */
+ * format. doc/decisions/store.md has the reasons for them. */
 #include <zstd.h>
 
 #include "backend/dictionary.h"
@@ -25,7 +25,7 @@ enum {
     DENSE_LEVEL = 1,
     MATCH_BYTES_MIN = 7,
     /* These lengths, which most of Kubernetes' objects have, are compressed even when there is
-     * space to spare (doc/decisions/store-format.md). */
+     * space to spare (doc/decisions/store.md). */
     MEDIUM_BYTES_MIN = 1024,
     MEDIUM_BYTES_MAX = 32 * 1024,
     /* Up to this length a sample decides. zstd itself skips quickly through longer noise. */

@@ -1,5 +1,5 @@
 /* How much background work does in one step, and how long it pauses after it, so that requests get
- * the disk and a processor (doc/decisions/pacing.md).
+ * the disk and a processor (doc/decisions/load.md).
  *
  * Both follow from measured times, which suits every disk; a fixed rate does not.
  * Pure; any thread, unless a comment says otherwise. */

@@ -1,4 +1,4 @@
-/* Sending a client to another server (doc/decisions/leaving-a-member.md). All functions belong to
+/* Sending a client to another server (doc/decisions/health.md). All functions belong to
  * the connection's thread, and may be called inside the handler's. */
 #ifndef GRPC_GRPC_AWAY_H
 #define GRPC_GRPC_AWAY_H

@@ -1,4 +1,4 @@
-/* Which clients repeat a refused call at another endpoint (doc/decisions/isolation.md). */
+/* Which clients repeat a refused call at another endpoint (doc/decisions/health.md). */
 #ifndef GRPC_GRPC_FAILOVER_H
 #define GRPC_GRPC_FAILOVER_H
 
@@ -21,7 +21,7 @@ enum grpc_failover {
 /* Returns the kind of client that has sent these headers, which it borrows. Any thread. */
 enum grpc_failover grpc_failover_of(const struct grpc_head *head);
 
-/* Clients by what makes them leave a member (doc/decisions/leaving-a-member.md). */
+/* Clients by what makes them leave a member (doc/decisions/health.md). */
 enum grpc_library {
     GRPC_LIBRARY_OTHER,
     GRPC_LIBRARY_NODE, /* it leaves as the others do */

@@ -1,4 +1,4 @@
-/* A member's condition: the reasons for which it steps aside (doc/decisions/condition.md).
+/* A member's condition: the reasons for which it steps aside (doc/decisions/health.md).
  *
  * `struct health` decides from the caller's measurements of the disks and from the reports of the
  * other members, and publishes the result. Thread: any, unless a comment says otherwise. */

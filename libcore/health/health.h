@@ -85,7 +85,7 @@ void health_action_done(struct health *h, int rc);
 
 /* The state of the member around raft. */
 struct health_observation {
-    int64_t now_ns;  /* awake time (doc/decisions/awake-time.md); 0 before the first tick */
+    int64_t now_ns;  /* awake time (doc/decisions/health.md); 0 before the first tick */
     int64_t real_ns; /* monotonic time, which includes pauses of the process */
     /* Raft's state as the member has last published it. Raft itself may be some inputs ahead. */
     raft_term term;

@@ -1,4 +1,4 @@
-/* Decides the member's condition, and steps aside accordingly (doc/decisions/condition.md). */
+/* Decides the member's condition, and steps aside accordingly (doc/decisions/health.md). */
 #include "health/health_int.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* Decides whether the member is isolated (doc/decisions/isolation.md).
+/* Decides whether the member is isolated (doc/decisions/health.md).
  *
  * A member is isolated if it has heard no leader for two election timeouts. But heartbeats can
  * still arrive over a link that is too slow for entries, or that works in one direction only. So

@@ -1,4 +1,4 @@
-/* A leader that still works, but slowly, yields its leadership (doc/decisions/slow-leader.md).
+/* A leader that still works, but slowly, yields its leadership (doc/decisions/health.md).
  *
  * Each election restarts all leases, and the next leader may be no better. So the members tell
  * each other of the last yield, and the next one needs a longer pause and more evidence. */

@@ -1,4 +1,4 @@
-/* An isolated member, and which of its clients it sends to the others (doc/decisions/isolation.md).
+/* An isolated member, and which of its clients it sends to the others (doc/decisions/health.md).
  *
  * A member is isolated while it cannot work with a leader. Its clients would wait for their
  * timeouts although other members could serve them. So the member fails the requests of clients

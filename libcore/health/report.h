@@ -1,4 +1,4 @@
-/* The report that each member sends to each other one, outside raft (doc/decisions/condition.md).
+/* The report that each member sends to each other one, outside raft (doc/decisions/health.md).
  * Upstream's members send none, and refuse ours. Thread: any. */
 #ifndef HEALTH_REPORT_H
 #define HEALTH_REPORT_H

@@ -1,5 +1,5 @@
 /* When a member compacts because its store nears the quota: --quota-compaction
- * (doc/decisions/quota-compaction.md).
+ * (doc/decisions/store.md).
  *
  * While the bytes in use exceed the threshold, the member proposes to compact the older half of the
  * revisions, but none that it has first seen within the last minute. It decides only while its own

@@ -1,5 +1,5 @@
 /* When a member defragments its store, and clears its own NOSPACE alarm, without an operator:
- * --auto-defrag and --auto-disarm (doc/decisions/automatic-maintenance.md).
+ * --auto-defrag and --auto-disarm (doc/decisions/store.md).
  *
  * A defragmentation is due when
  *   - half of the store, and at least 256 MiB, has been free for 15 minutes,

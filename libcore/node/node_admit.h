@@ -1,6 +1,6 @@
 /* Which writes a member refuses before it proposes them, so that an overload falls on the client
  * that causes it: --quota-reserve, --memory-limit, and the cgroup's limit for deletions
- * (doc/decisions/overload.md).
+ * (doc/decisions/load.md).
  *
  * Thread: any. Two threads that ask at the same moment may both get the last of the room. */
 #ifndef NODE_NODE_ADMIT_H

@@ -14,7 +14,7 @@
  * whereas faulting in more is a fifth of the cost of large puts. */
 enum { EARLY_COMMIT_BYTES = 3 * 1024 * 1024 };
 
-/* Of rare commits (doc/decisions/pacing.md). */
+/* Of rare commits (doc/decisions/load.md). */
 #define IDLE_NS INT64_C(5000000000) /* without a write, after which the next one is prompt */
 enum {
     /* The quota counts the runs uncompressed. This is more than both hold between two commits. */

@@ -205,7 +205,7 @@ static inline bool node__in_entry(const struct node_apply *n)
     return n->entry != NODE__ENTRY_NONE;
 }
 
-/* Asserts what the paused jobs may hold between two runs (doc/decisions/pauses.md). */
+/* Asserts what the paused jobs may hold between two runs (doc/dev/design.md). */
 void node__assert_rests(const struct node_apply *n);
 
 /* Outputs. Each of the last three queues one output, which must be reserved. */

@@ -1,5 +1,5 @@
 /* The pauses of the apply half: where its jobs can stand between two runs. Tests use them to show
- * that they reach every one. See doc/decisions/pauses.md.
+ * that they reach every one. See doc/dev/design.md.
  *
  * Thread: the apply actor. */
 #ifndef NODE_NODE_PAUSE_H

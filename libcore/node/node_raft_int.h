@@ -103,7 +103,7 @@ struct node_raft {
     const struct alloc *alloc;
     struct raft *core;
     struct health *health; /* the self-management; see node/node_health.h */
-    /* Awake time (doc/decisions/awake-time.md) advances by `tick_ns` at each tick, so counts of
+    /* Awake time (doc/decisions/health.md) advances by `tick_ns` at each tick, so counts of
      * ticks are on that clock too. Real time is for deadlines and contacts, and is as of the last
      * tick or request. */
     int64_t now_ns;

@@ -1,4 +1,4 @@
-/* What fits on a member's disks, and what it keeps in reserve (doc/decisions/full-disk.md).
+/* What fits on a member's disks, and what it keeps in reserve (doc/decisions/store.md).
  *
  * The driver measures and holds the reserves; these functions decide. Pure; any thread. */
 #ifndef NODE_NODE_SPACE_H

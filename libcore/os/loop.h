@@ -118,7 +118,7 @@ int loop_timer_open(struct loop *l, loop_timer_fn fn, void *arg, struct loop_tim
  * setting. */
 void loop_timer_start(struct loop_timer *t, uint64_t delay_ms, uint64_t repeat_ms);
 
-/* Calls `fn` once, after `delay_ms` of awake time (doc/decisions/awake-time.md): a pause of the
+/* Calls `fn` once, after `delay_ms` of awake time (doc/decisions/health.md): a pause of the
  * process or the loop counts for one step at most. Replaces an earlier setting. */
 enum { LOOP_AWAKE_STEP_MS = 500 };
 void loop_timer_start_awake(struct loop_timer *t, uint64_t delay_ms);

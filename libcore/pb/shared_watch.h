@@ -1,5 +1,5 @@
 /* The fields with which our proxy checks a watcher before it shares a watch. Upstream ignores them.
- * See doc/decisions/proxy-and-auth.md. */
+ * See doc/decisions/security.md. */
 #ifndef PB_SHARED_WATCH_H
 #define PB_SHARED_WATCH_H
 

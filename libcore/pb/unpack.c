@@ -2,7 +2,7 @@
  *
  * What the scan has accepted is not judged again: from there on only the arena can fail. A repeated field
  * grows by doubling; its capacity follows from its count (pb_int.h). Rejected: protobuf_c_message_unpack(),
- * see doc/decisions. */
+ * see doc/decisions/security.md. */
 #include "pb/unpack.h"
 
 #include "base/assert.h"

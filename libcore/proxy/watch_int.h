@@ -11,7 +11,7 @@
  * A watcher has no queue, only its next revision. A feed keeps events while a watcher is behind;
  * one that falls too far behind gets a catch-up feed. Before a watcher joins a feed, and again
  * after its feed broke, the cluster checks its own token. The member's later checks of the feed's
- * token hold for all watchers of that login (doc/decisions/proxy-and-auth.md). */
+ * token hold for all watchers of that login (doc/decisions/security.md). */
 #ifndef PROXY_WATCH_INT_H
 #define PROXY_WATCH_INT_H
 

@@ -1,4 +1,4 @@
-/* Ends watch streams whose access was taken away (doc/decisions/ending-access.md).
+/* Ends watch streams whose access was taken away (doc/decisions/security.md).
  *
  * Apply publishes users and roles before it starts the next entry. A check between reading events
  * and sending them therefore sees each change that precedes those events. While nothing changes,

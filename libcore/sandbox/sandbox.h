@@ -1,5 +1,5 @@
 /* Confines a serving process with seccomp and Landlock, to limit the harm of an exploited bug
- * (doc/decisions/sandbox.md).
+ * (doc/decisions/security.md).
  *
  * A program calls sandbox_init(), then sandbox_allow() for each path that will be written, then
  * sandbox_enter().

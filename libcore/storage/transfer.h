@@ -1,18 +1,18 @@
 /* Snapshots between members: describing one that is sent, and the files of one that is received.
  *
- * The steps of a receiver are:
+ * A receiver makes these calls in the steps that server/cluster/install.h numbers:
  *
  *   1. With the receive slot (node/node_transfer.h), storage_incoming_begin(). A body that cannot
  *      be converted while it arrives goes into a temporary file: storage_incoming_save().
- *   2. The caller converts the body into a synced store and loads its tables.
- *   3. storage_incoming_keep(): that store becomes INDEX.snap.db.
- *   4. node_raft_snapshot(). If it refuses, or after an error: storage_incoming_discard().
- *   5. storage_write() of the PERSIST that follows.
- *   6. At NODE_APPLY_INSTALL the caller renames the store into place, durably, and calls
- *      storage_incoming_placed().
- *   7. node_apply_installed(), storage_incoming_end().
+ *      The caller converts the body into a synced store and loads its tables.
+ *      storage_incoming_keep(): that store becomes INDEX.snap.db.
+ *   2. node_raft_snapshot(). If it refuses, or after an error: storage_incoming_discard().
+ *   3. storage_write() of the PERSIST that follows.
+ *   5. After NODE_APPLY_INSTALL (step 4) the caller renames the store into place, durably, and
+ *      calls storage_incoming_placed().
+ *   6. node_apply_installed(), storage_incoming_end().
  *
- * After a crash before step 5 the old state is intact. After one between steps 5 and 6,
+ * After a crash before step 3 the old state is intact. After one between steps 3 and 5,
  * storage_finish_install() puts INDEX.snap.db in place. Upstream and our earlier releases leave a
  * bbolt file under that name. */
 #ifndef STORAGE_TRANSFER_H
@@ -35,8 +35,8 @@ int storage_describe(const struct backend *b, struct backend_read *read, const s
 enum storage_incoming_step {
     STORAGE_INCOMING_IDLE,
     STORAGE_INCOMING_RECEIVING, /* from step 1 on */
-    STORAGE_INCOMING_KEPT,      /* from step 3 on */
-    STORAGE_INCOMING_PLACED     /* from step 6 on */
+    STORAGE_INCOMING_KEPT,      /* from the end of step 1 on */
+    STORAGE_INCOMING_PLACED     /* from step 5 on */
 };
 
 /* The one snapshot that is being received. Begins zeroed, and belongs to the thread that has the
@@ -49,7 +49,7 @@ struct storage_incoming {
     char store[STORAGE_PATH_BYTES_MAX]; /* its temporary name, and then INDEX.snap.db */
 };
 
-/* No other snapshot may be between steps 1 and 7. Any thread. */
+/* No other snapshot may be between steps 1 and 6. Any thread. */
 void storage_incoming_begin(struct storage_incoming *in, const struct storage *s);
 
 /* Yields the piece of the body that begins at `offset`, empty at the end, or returns an error. */

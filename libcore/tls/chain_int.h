@@ -1,5 +1,5 @@
 /* Inside tls: the verification of a chain by the rules of Go's crypto/x509, without a connection.
- * doc/decisions/certificate-chains.md explains the division of work with OpenSSL. Any thread. */
+ * doc/decisions/security.md explains the division of work with OpenSSL. Any thread. */
 #ifndef TLS_CHAIN_INT_H
 #define TLS_CHAIN_INT_H
 

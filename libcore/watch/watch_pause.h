@@ -1,5 +1,5 @@
 /* Where the groups of a shard can stand between two steps. Tests use this to show that they reach
- * every pause. See doc/decisions/pauses.md.
+ * every pause. See doc/dev/design.md.
  *
  * Thread: the shard's. */
 #ifndef WATCH_WATCH_PAUSE_H

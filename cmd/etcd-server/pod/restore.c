@@ -1,10 +1,25 @@
-/* Decides when a pod's member may run, and restores the cluster (doc/decisions/chart.md).
+/* Decides when a pod's member may run, and restores the cluster (doc/decisions/restore.md).
  *
  * A restore is a commit in two phases, which the first pod of --initial-cluster leads. Each pod
  * reports two ports above its peer port. --pod-dir has two files:
  *
  *   source    the URL of the pod that has the backup
- *   restore   the number of the wanted restore, or 0; it changes while the pod runs */
+ *   restore   the number of the wanted restore, or 0; it changes while the pod runs
+ *
+ * Each volume records the number of the restore from which its data descends. A restore is due if
+ * the source offers the wanted number, and no pod reports data of that number or a higher one:
+ *
+ *   1. Each pod stops its member.
+ *   2. The first pod announces an attempt with a random ID. Each other pod syncs a promise not to
+ *      serve, and repeats the ID.
+ *   3. Once all repeat the ID, the first pod restores into a new directory.
+ *   4. The first pod commits by syncing a file, and swaps the directories.
+ *   5. Each other pod sees the first pod's number, swaps in an empty directory, and joins.
+ *
+ * Before step 4, a crash leads to another attempt, and a rollback of the values releases all pods.
+ * From step 4 on, the restore is always finished. A promise ends only on the first pod's own report
+ * of the committed number or of no attempt, so the old cluster acknowledges nothing after the
+ * commit. An empty pod starts only if another pod has data, or if both its numbers are 0. */
 #include <inttypes.h>
 #include <stdio.h>
 

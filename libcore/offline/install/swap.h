@@ -1,6 +1,14 @@
 /* Replaces the files of a stopped member, and keeps the old files for an undo. A server must never
  * start on a mix of both. So a crash leaves the old files, the new files, or a directory that every
- * server refuses. The steps are in doc/decisions/restore.md.
+ * server refuses. Each step is synced. A member that starts after it:
+ *
+ *   1. Create member.restore, copy the new files, and write the journal.  has the old data
+ *   2. Move the old store aside, then the other files; journal that.      refuses: no store
+ *   3. Move the new files in, except the store.                           refuses
+ *   4. Move the new store in, and delete member.restore.                  has the new data
+ *
+ * A repeat continues from the journal if there is no store. Upstream's server does not know
+ * member.restore, so an interrupted installation must be repeated before that server starts.
  *
  * Only files move. The directories stay, since they may be links or mount points, and have owners.
  * Thread: one at a time. The caller holds the locks against servers and other tools. */

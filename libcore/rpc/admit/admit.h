@@ -1,4 +1,4 @@
-/* Admission: whether this member takes a request (doc/decisions/admission.md).
+/* Admission: whether this member takes a request (doc/decisions/health.md).
  *
  * A member opens its port even when it cannot serve, so that an operator can ask it what is wrong.
  * An open port therefore admits nothing. Every request, whether it arrives over gRPC, JSON or v2,

@@ -1,4 +1,4 @@
-/* A member that cannot serve sends its clients away (doc/decisions/leaving-a-member.md).
+/* A member that cannot serve sends its clients away (doc/decisions/health.md).
  *
  * Most gRPC libraries keep using a connection that returns errors. So the member refuses a call
  * before it has had any effect, and ends the connection with a GOAWAY, in the form that makes the

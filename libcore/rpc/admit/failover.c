@@ -6,7 +6,7 @@
  * Streams and lease queries are on a list, which a timer sweeps. At an isolated member, the sweep
  * ends those that get nothing from a leader. At a member that is removed, stopping or has stepped
  * aside, it ends every keepalive stream before a renewal has waited for an election timeout,
- * unless the leader is merely far away (doc/decisions/admission.md). The timer runs only in those
+ * unless the leader is merely far away (doc/decisions/health.md). The timer runs only in those
  * states, or while a refusal is held or a sequence is parked.
  *
  * A disk that stalls ends no call on upstream, and many clients take the end of a watch or a Lock

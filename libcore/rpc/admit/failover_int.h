@@ -1,4 +1,4 @@
-/* Inside rpc: sending clients to other members (doc/decisions/isolation.md). Everything belongs to
+/* Inside rpc: sending clients to other members (doc/decisions/health.md). Everything belongs to
  * the call's I/O thread. */
 #ifndef RPC_ADMIT_FAILOVER_INT_H
 #define RPC_ADMIT_FAILOVER_INT_H

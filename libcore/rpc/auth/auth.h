@@ -12,7 +12,7 @@
  *
  * A follower's tables can lag behind a login at another member. A token that is newer than the
  * tables is therefore not refused at once: the call waits until the member has caught up.
- * They can lag behind a loss of access too; doc/decisions/ending-access.md says what covers that.
+ * They can lag behind a loss of access too; doc/decisions/security.md says what covers that.
  *
  * auth.c has the handlers of the Auth service. This header has what the server provides for all of
  * this. One instance serves all I/O threads. */

@@ -1,4 +1,4 @@
-/* The rule for clients that read a large response slowly (doc/decisions/slow-readers.md).
+/* The rule for clients that read a large response slowly (doc/decisions/load.md).
  *
  * While a client has not read its response, the member holds something for it: a copy of a range
  * in memory or in a file (spool.h), or the read transaction of a snapshot (rpc_snapshot.c).

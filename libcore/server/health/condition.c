@@ -87,7 +87,7 @@ static void tell_disks(struct server *s)
     node_raft_disks(s->raft.node, &disks);
 }
 
-/* A look at each tick gives awake time (doc/decisions/awake-time.md). */
+/* A look at each tick gives awake time (doc/decisions/health.md). */
 void server__stall_tick(struct server *s)
 {
     ASSERT(server__has_role(ROLE_CONTROL));

@@ -13,7 +13,7 @@
  * A member that has been low turns frugal: it uses small WAL segments, takes a snapshot after each
  * and deletes the older ones. That frees space for deletes, compaction and defragmentation.
  * node/node_space.h says what fits, and health/condition.h whether a low disk raises NOSPACE or
- * makes the member step aside. See doc/decisions/full-disk.md. */
+ * makes the member step aside. See doc/decisions/store.md. */
 #ifndef SERVER_UPKEEP_SPACE_H
 #define SERVER_UPKEEP_SPACE_H
 

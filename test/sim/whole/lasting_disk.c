@@ -1,5 +1,5 @@
 /* Lasting faults of disks: full, hung and slow. Besides the progress of the others, they check the
- * member's own condition (doc/decisions/condition.md). */
+ * member's own condition (doc/decisions/health.md). */
 #include <inttypes.h>
 
 #include "node/node_space.h"

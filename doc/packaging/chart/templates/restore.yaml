@@ -1,6 +1,6 @@
 {{- /*
 This pod fetches and verifies the backup, and offers it to the members. They stop only once it does.
-doc/decisions/chart.md has the design.
+doc/decisions/restore.md has the design.
 */}}
 {{- if (.Values.restore).number }}
 {{- $name := include "etcd.fullname" . }}

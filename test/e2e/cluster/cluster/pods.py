@@ -1,4 +1,4 @@
-"""Members that run as the Helm chart's pods do, without a kubelet (doc/decisions/chart.md)."""
+"""Members that run as the Helm chart's pods do, without a kubelet (doc/decisions/restore.md)."""
 import contextlib
 import json
 import os

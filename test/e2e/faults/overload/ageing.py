@@ -92,7 +92,7 @@ def idle_json_watchers_keep_no_event(folder):
 def the_index_gives_its_holes_back(folder, every=4, most=48 * MIB):
     """It starts above the limit, and has a watcher. One key of `every` stays.
 
-    A start with a quarter of the keys takes 26 MiB, so the rule of doc/decisions/memory.md allows
+    A start with a quarter of the keys takes 26 MiB, so the rule of doc/decisions/load.md allows
     48 MiB. Large ranges are served again below 54 MiB.
     """
     m = Member(folder, "--unsafe-no-fsync", "--memory-limit=auto",
