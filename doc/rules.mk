@@ -17,7 +17,7 @@ COMPLETIONS := $(SHELLS:%=$(SHARE)/%/etcd-server) $(foreach s,$(SHELLS),$(TABLED
 
 # The installed manual has the pages of the repository's root beside those of doc/.
 ROOT_PAGES := CHANGELOG.md CONTRIBUTING.md SECURITY.md
-DOC_PAGES := $(wildcard doc/*.md $(foreach d,reference dev decisions formats spec,doc/$(d)/*) \
+DOC_PAGES := $(wildcard doc/*.md $(foreach d,reference dev decisions formats,doc/$(d)/*) \
     $(addprefix doc/packaging/,*.yaml alerts.yml dashboard.json etcd.service.in))
 MANUAL := $(addprefix $(SHARE)/manual/,$(ROOT_PAGES) $(DOC_PAGES:doc/%=%))
 

@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "wal/wal_fs.h"
 
-/* In the first meta page of a snapshot (doc/spec/bbolt-format.md). */
+/* In the first meta page of a snapshot (test/spec/bbolt-format.md). */
 #define SNAPSHOT_MAGIC UINT32_C(0xED0CDAED)
 enum { SNAPSHOT_MAGIC_AT = 16 };
 

@@ -1,5 +1,5 @@
 /* The leader's upkeep of the cluster version and of stale alarms, and every member's upkeep of its
- * storage version (doc/spec/walkthroughs.md, section 9). */
+ * storage version (test/spec/walkthroughs.md, section 9). */
 #include "alarm/alarm.h"
 #include "health/condition.h"
 #include "node/node_apply_int.h"

@@ -1,4 +1,4 @@
-/* From the files of a member to its node (storage/start.h; doc/spec/walkthroughs.md, 1 and 3). */
+/* From the files of a member to its node (storage/start.h; test/spec/walkthroughs.md, 1 and 3). */
 #include "storage/start.h"
 
 #include <inttypes.h>

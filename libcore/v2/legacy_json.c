@@ -1,4 +1,4 @@
-/* Loads the old store from the JSON in a .snap file (doc/spec/disk-format.md 3.1).
+/* Loads the old store from the JSON in a .snap file (test/spec/disk-format.md 3.1).
  *
  * Go writes the fields of a node in a fixed order, with "Children" last. So a node is complete at
  * that key, before its children, and the reader needs no stack. */

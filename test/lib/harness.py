@@ -44,8 +44,8 @@ TOLD_BYTES = 8000  # of a value that a failure shows
 
 
 def shared(*parts):
-    """A path in the golden data, or None where there is none. "spec" is in doc/."""
-    top = os.path.join(ROOT, "doc") if parts[:1] == ("spec",) else os.environ.get("SHARED")
+    """A path in the golden data, or None where there is none. "spec" is in test/."""
+    top = os.path.join(ROOT, "test") if parts[:1] == ("spec",) else os.environ.get("SHARED")
     path = top and os.path.join(top, *parts)
     return path if path and os.path.exists(path) else None
 

@@ -20,7 +20,7 @@ SUITE = re.compile(r"test/(?:(?:e2e/\w+|upstream|release|unit)/\w+|sim|fuzz|benc
 LINT = "test/lint/"
 READS_ALL = ("test/release/", LINT)
 HAS_NO_COMMANDS = ("test/unit/", "test/sim/")
-MANUAL = re.compile(r"(?!doc/spec/)(doc/.*|.*\.md)")
+MANUAL = re.compile(r"(?!test/spec/)(doc/.*|.*\.md)")
 NOT_SOURCE = re.compile(r"\.git|build|__pycache__|\.\w+_cache|.*\.etcd")
 MODULE = re.compile(r"\b(?:from|import) +(\w+(?:, *\w+)*)|(\w+)\.py\b")
 QUOTED_PATH = re.compile(r'\b(?:(?:doc|test)/[\w/.-]+|[A-Z]+\.md)(?=["${])')

@@ -1,5 +1,5 @@
 """Reads the rows of a running member's store from its snapshot, which is a bbolt file for both
-servers (doc/spec/bbolt-format.md)."""
+servers (test/spec/bbolt-format.md)."""
 import os
 import struct
 

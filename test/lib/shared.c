@@ -11,7 +11,7 @@
 
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX])
 {
-    const char *root = strncmp(relative, "spec/", 5) == 0 ? "doc" : getenv("SHARED");
+    const char *root = strncmp(relative, "spec/", 5) == 0 ? "test" : getenv("SHARED");
     if (root == NULL || *root == 0) return false;
     int n = snprintf(out, SHARED_PATH_BYTES_MAX, "%s/%s", root, relative);
     if (n < 0 || n >= SHARED_PATH_BYTES_MAX) return false;

@@ -300,7 +300,7 @@ def check_format(tree):
 
 def check_errors(tree):
     path = os.path.join(tree.root, "libcore/base/err.def")
-    table = os.path.join(tree.root, "doc/spec/errors.tsv")
+    table = os.path.join(tree.root, "test/spec/errors.tsv")
     ours = {}
     for number, line in enumerate(open(path), 1):
         found = re.match(r'ERR\((\w+), GRPC_(\w+), "(.*)"\)', line)

@@ -20,7 +20,7 @@ CLEAN = {
                              "    return (size_t)base_one() + 1;\n}\n",
     "libcore/os/os.h": "/* Three. */\n#ifndef OS_OS_H\n#define OS_OS_H\nint os_three(void);\n#endif\n",
     "cmd/tool/main.c": "/* A tool. */\nint main(void)\n{\n    return 0;\n}\n",
-    "doc/spec/errors.tsv": "symbol\tgrpc_code\tmessage\twhen\n"
+    "test/spec/errors.tsv": "symbol\tgrpc_code\tmessage\twhen\n"
                            "EmptyKey\tInvalidArgument(3)\tetcdserver: key is not provided\tx\n",
 }
 LONG = "int heart_long(void);\nint heart_long(void)\n{\n" + "    base_one();\n" * 80 + "    return 0;\n}\n"

@@ -1,4 +1,4 @@
-/* What a member without a WAL asks the others before it starts (doc/spec/walkthroughs.md, sections
+/* What a member without a WAL asks the others before it starts (test/spec/walkthroughs.md, sections
  * 1 and 4), and what it asks them about earlier learners. Nothing on disk is changed here. */
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* Lease renewals and time-to-live between a follower and the leader, on both sides
- * (doc/spec/peer-protocol.md, section 7).
+ * (test/spec/peer-protocol.md, section 7).
  *
  * Node names the leader, and the transport names its URL. The transport knows which URL works, and
  * also knows a leader whose addition this member has not applied. A question that fails goes back

@@ -1,4 +1,4 @@
-/* The routes of the peer port outside /raft (doc/spec/peer-protocol.md, sections 1 and 7). */
+/* The routes of the peer port outside /raft (test/spec/peer-protocol.md, sections 1 and 7). */
 #include "base/err.h"
 #include "base/json_write.h"
 #include "base/text.h"

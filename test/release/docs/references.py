@@ -44,7 +44,8 @@ def dead_links(root, page):
 
 def broken_in_pages(root):
     broken = []
-    for page in files(root, "*.md", "doc/**/*.md", "completion/*.md", "test/bench/*.md"):
+    for page in files(root, "*.md", "doc/**/*.md", "completion/*.md", "test/bench/*.md",
+                      "test/spec/*.md"):
         broken += dead_links(root, page)
         broken += [f"{os.path.relpath(page, root)}: {path}"
                    for path in CITED_PATH.findall(read(page))
@@ -53,11 +54,11 @@ def broken_in_pages(root):
 
 
 def broken_in_sources(root):
-    """Comments cite a page by its path, or by its name below doc/, doc/spec/ or doc/reference/."""
-    sources = files(root, "libcore/**/*.[ch]", "libcore/**/*.def", "cmd/**/*.[ch]", "doc/spec/*")
-    bases = (root, f"{root}/doc", f"{root}/doc/spec", f"{root}/doc/reference")
+    """Comments cite a page by its path, or by its name below one of the bases."""
+    sources = files(root, "libcore/**/*.[ch]", "libcore/**/*.def", "cmd/**/*.[ch]", "test/spec/*")
+    bases = (root, f"{root}/doc", f"{root}/test/spec", f"{root}/doc/reference")
     return [f"{os.path.relpath(source, root)}: {page}" for source in sources
-            for page in CITED_PAGE.findall(read(source))
+            for page in CITED_PAGE.findall(read(source).replace("doc/" "spec/", "test/spec/"))
             if not any(os.path.exists(f"{base}/{page}") for base in bases)]
 
 

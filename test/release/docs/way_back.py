@@ -14,7 +14,7 @@ from manual import Page
 
 def integers_with_units(text):
     """Returns the settings in a text that upstream takes as integers, and that have a unit."""
-    rows = [line.split("\t") for line in read(f"{ROOT}/doc/spec/server-flags.tsv").splitlines()]
+    rows = [line.split("\t") for line in read(f"{ROOT}/test/spec/server-flags.tsv").splitlines()]
     names = [name for row in rows if len(row) > 3 and "int" in row[1]
              for name in (f"--{row[0]}", row[3])]
     return re.findall(rf"(?:{'|'.join(map(re.escape, names))})[= ]\d+[A-Za-z]+", text)

@@ -1,6 +1,6 @@
 package main
 
-// Reads the committed raft entries from the WALs of running members (doc/spec/disk-format.md). A
+// Reads the committed raft entries from the WALs of running members (test/spec/disk-format.md). A
 // member that has installed a snapshot lacks some, so the log is put together from all of them.
 
 import (

@@ -105,7 +105,7 @@ func TestShow(t *testing.T) {
 
 // Every error of the list that the project keeps is here, with its text.
 func TestErrorList(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "doc", "spec", "errors.tsv"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "test", "spec", "errors.tsv"))
 	if err != nil {
 		t.Skip("needs the list of errors")
 	}
