@@ -332,14 +332,3 @@ int offline_keys_rows(struct offline_db *db, struct bytes prefix, offline_row_fn
     buf_deinit(&end);
     return rc;
 }
-
-int offline_prefix_end(struct bytes prefix, struct buf *out)
-{
-    size_t len = prefix.len;
-    while (len > 0 && prefix.data[len - 1] == 0xFF)
-        len--;
-    if (len == 0) return buf_put_u8(out, 0);
-    int rc = buf_put(out, prefix.data, len);
-    if (rc == 0) out->data[out->len - 1]++;
-    return rc;
-}
