@@ -146,9 +146,9 @@ static const struct cli_flag TIME_TO_LIVE_ROWS[] = {
     {"keys", CLI_BOOL, 0, offsetof(struct ctl_lease_values, keys), NULL,
      "also list the keys attached to the lease", NULL}};
 
-static const struct cli_flag KEEP_ALIVE_ROWS[] = {{"once", CLI_BOOL, 0,
-                                                   offsetof(struct ctl_lease_values, once), NULL,
-                                                   "renew once, within --command-timeout, and exit", NULL}};
+static const struct cli_flag KEEP_ALIVE_ROWS[] = {
+    {"once", CLI_BOOL, 0, offsetof(struct ctl_lease_values, once), NULL,
+     "renew once, within --command-timeout, and exit", NULL}};
 
 static const struct cli_command LEASE_SUBS[] = {
     {.name = "grant",
@@ -164,9 +164,9 @@ static const struct cli_command LEASE_SUBS[] = {
      .usage = "[options] <leaseID>",
      .brief = "Renew a lease until interrupted",
      .details = "Renew a lease until interrupted.\n\n"
-                "The command waits for its first renewal without a limit. It exits with 0 if the "
-                "cluster reports that the lease is gone, and with 2 if no renewal succeeds within "
-                "the TTL.\n\n"
+                "Without --once, the command waits for its first renewal without a limit. It exits "
+                "with 0 if the cluster reports that the lease is gone, and with 2 if no renewal "
+                "succeeds within the TTL.\n\n"
                 "Examples:\n"
                 "  etcd-ctl lease keep-alive 694d8c1f0a3b7e15",
      .rows = KEEP_ALIVE_ROWS,

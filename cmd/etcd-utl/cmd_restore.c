@@ -334,9 +334,10 @@ static int choose_source(struct job *j, struct errmsg *em)
                                                .skip_hash_check = v->skip_hash_check,
                                                .wants_members = j->takes_members};
     if (v->replay.len > 0) {
-        j->replay = (struct offline_restore_replay){.wal_dir = restore_source_segments(j->u, v->replay),
-                                                    .to_revision = v->to_revision,
-                                                    .to_index = (uint64_t)v->to_index};
+        j->replay =
+            (struct offline_restore_replay){.wal_dir = restore_source_segments(j->u, v->replay),
+                                            .to_revision = v->to_revision,
+                                            .to_index = (uint64_t)v->to_index};
         j->input.replay = &j->replay;
     }
     const char *target = j->count > 0 ? j->targets[0].data_dir : cli_text(v->output_dir);

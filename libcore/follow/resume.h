@@ -1,5 +1,6 @@
 /* The file of watch --resume-file: one decimal revision, the last one that was handled. Scripts may
- * replace it. Its cluster, lineage, range and last event are in FILE.identity. One thread at a time. */
+ * replace it. Its cluster, lineage, range and last event are in FILE.identity. One thread at a
+ * time. */
 #ifndef FOLLOW_RESUME_H
 #define FOLLOW_RESUME_H
 

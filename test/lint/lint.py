@@ -344,10 +344,9 @@ def check_text(tree):
                 tree.say(path, number, "tab")
 
 
-CHECKS = dict(cycles=check_cycles,
-              layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
+CHECKS = dict(layers=check_layers, purity=check_purity, banned=check_banned, headers=check_headers, size=check_size,
               format=check_format, errors=check_errors, exceptions=check_exceptions,
-              reserved=check_reserved, text=check_text)
+              reserved=check_reserved, text=check_text, cycles=check_cycles)
 
 
 def main():

@@ -193,8 +193,7 @@ void sim_run(const struct runner_seed *seed, uint64_t *counts, struct runner_out
     if (s == NULL) abort();
     s->counts = counts;
     begin(s, seed);
-    while ((s->world.now_us < s->plan.duration_us || lasting_is_running(s)) &&
-           run_for(s, POLL_US))
+    while ((s->world.now_us < s->plan.duration_us || lasting_is_running(s)) && run_for(s, POLL_US))
         forced_poll(s);
     if (!s->world.failed) heal(s);
     world_deinit(&s->world);

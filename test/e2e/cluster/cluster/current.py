@@ -37,6 +37,8 @@ CURRENT: list[Request] = [
     (AUTH + "RoleGet", message((1, "r"))),
     (AUTH + "RoleList", b""),
     (ELECTION + "Leader", message((1, "e")))]
+# A member without a leader must give its snapshot, so old_copies.py cuts only one link.
+TESTED_ELSEWHERE = ["Snapshot"]
 # These show that the member really has missed the change.
 LOCAL: list[Request] = [
     (KV + "Range", message((1, "k"), SERIALIZABLE)),
@@ -119,7 +121,7 @@ def the_list_is_that_of_the_manual(_folder: str) -> None:
         rows = re.findall(r"^\| (.*) \| (.*) \|$", page.read().split("\n## ")[1], re.MULTILINE)
     promised = {name for names, guarantee in rows if "current" in guarantee.lower()
                 for name in re.findall(r"(?:^|, )([A-Z]\w+)", names)}
-    expect({path.rsplit("/", 1)[1] for path, _ in CURRENT}, promised)
+    expect({path.rsplit("/", 1)[1] for path, _ in CURRENT} | {*TESTED_ELSEWHERE}, promised)
 
 
 def register(tap) -> None:
