@@ -101,13 +101,20 @@ static int on_response(struct watching *w, int rc, struct errmsg *em)
     return is_status && r->created ? print_canceled(w, em) : show(w, t, em);
 }
 
-static int cancel_all(struct watching *w, int rc, const char *reason, struct errmsg *em)
+/* A restore that raises the revision leaves the watchers compacted. Those get the cluster's own
+ * cancellation, which names the revision to continue at, as upstream's client prints it. */
+static int cancel_all(struct watching *w, int rc, const char *gap, struct errmsg *em)
 {
+    struct list *link = NULL;
+    struct list *spare = NULL;
     int status = CLI_OK;
-    while (status == CLI_OK && !list_empty(&w->follower.watch.watchers)) {
-        (void)list_pop_front(&w->follower.watch.watchers);
-        tell_canceled(w, rc, reason);
-        status = print_canceled(w, em);
+    LIST_EACH_SAFE(&w->follower.watch.watchers, link, spare)
+    {
+        const struct client_watcher *watcher = LIST_OBJECT(link, struct client_watcher, link);
+        if (gap != NULL && follow_is_compacted(&w->follower, watcher)) continue;
+        list_remove(link);
+        tell_canceled(w, rc, gap);
+        if (status == CLI_OK) status = print_canceled(w, em);
     }
     return status;
 }

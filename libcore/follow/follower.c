@@ -60,11 +60,9 @@ static struct client_call_opts query(const struct follower *f)
                                                                                : f->timeout_ns};
 }
 
-/* Makes a linearizable read at `*revision`, and sets that to the present one. A refusal, as a
- * learner's, tells nothing, and must not end a watch that works. */
-static int read_at(struct follower *f, int64_t *revision)
+/* Makes a linearizable read at `*revision`, and sets that to the present one. */
+static int read_key(const struct follower *f, struct bytes key, int64_t *revision)
 {
-    const struct bytes key = f->watch.watcher->key;
     struct arena arena;
     const struct client_call_opts call = {.client = f->watch.client,
                                           .arena = &arena,
@@ -81,7 +79,20 @@ static int read_at(struct follower *f, int64_t *revision)
     const Etcdserverpb__RangeResponse *r = (const void *)message;
     if (rc == 0 && r->header != NULL) *revision = r->header->revision;
     arena_deinit(&arena);
+    return rc;
+}
+
+/* A refusal, as a learner's, tells nothing, and must not end a watch that works. */
+static int read_at(const struct follower *f, int64_t *revision)
+{
+    const int rc = read_key(f, f->watch.watcher->key, revision);
     return rc == E_FUTURE_REV || rc == E_INTR || rc == E_DEADLINE_EXCEEDED ? rc : 0;
+}
+
+bool follow_is_compacted(const struct follower *f, const struct client_watcher *w)
+{
+    int64_t revision = w->next;
+    return read_key(f, w->key, &revision) == E_COMPACTED;
 }
 
 int follow_ask_lineage(struct client_call_opts call, uint64_t *lineage)

@@ -70,6 +70,9 @@ void follow_range(struct follower *f, struct bytes key, struct bytes end, int64_
  *         E_FUTURE_REV for any other `gap`, with its description in `em`. */
 int follow_next(struct follower *f, uint64_t until_ns, struct errmsg *em);
 
+/* Returns true if a read shows that the cluster will cancel `w` as compacted. */
+bool follow_is_compacted(const struct follower *f, const struct client_watcher *w);
+
 /* Asks a member for its cluster's lineage, by a call like `call`, whose arena is not used. Sets
  * `*lineage`, to 0 if the member does not tell.
  * Errors: E_AGAIN the member has no leader or has not responded; those of a refused call. */

@@ -138,6 +138,18 @@ def a_plain_watch_ends_in_another_cluster(folder):
     expect_in("but this is cluster", done.stderr)
 
 
+def a_plain_watch_is_canceled_as_compacted_after_a_raise(folder):
+    """Scripts read the revision to continue at from that response."""
+    f = Following(folder, "plain watch")
+    other = another_cluster(folder, 5)
+    other.ctl("compaction", "6")
+    with f.away():
+        f.source = other
+    done = f.result()
+    expect(done.returncode, 5, done.stderr)
+    expect_in("required revision has been compacted", done.stderr)
+
+
 def delete_extra_follows_into_another_cluster(folder):
     f = Following(folder, "mirror")
     f.command.kill()
@@ -356,6 +368,7 @@ def try_ends_without_a_majority(folder):
 
 def add(tap):
     for case in (a_script_may_replace_the_resume_file, a_plain_watch_ends_in_another_cluster,
+                 a_plain_watch_is_canceled_as_compacted_after_a_raise,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
                  delete_extra_needs_the_lineage, a_stream_asks_for_the_lineage_once,
