@@ -1,6 +1,6 @@
 /* Entries that this server applies, but on which upstream's panics whenever it reads them: in its
  * own WAL at a start, or from a leader. Once the state no longer has the hazard, a member takes a
- * snapshot and stops sending such an entry (doc/decisions/catch-up.md). While it runs,
+ * snapshot and stops sending such an entry (doc/decisions/raft.md). While it runs,
  * `force_snapshot` of apply.h causes that; a start finds the entries with the functions below.
  *
  * Thread: any. */

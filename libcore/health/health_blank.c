@@ -4,7 +4,7 @@
  * Such a member may be new or late, or it may have lost its directory and with that its votes. Only
  * a peer can tell these cases apart, because a member publishes its client URLs once it is no
  * longer blank. So before a blank member takes a message from a peer that has had a leader, it asks
- * that peer whether its own ID has run (doc/decisions/verdict.md). */
+ * that peer whether its own ID has run (doc/decisions/lineage.md). */
 #include "health/health_int.h"
 
 /* When to stop asking a peer that does not answer. Raft works with a peer that cannot be dialed,

@@ -2,7 +2,7 @@
  *
  * A majority that has lost its volumes looks exactly like a majority that starts for the first
  * time. So a blank founder takes part in no first election until every other founder has shown that
- * the cluster has not run (doc/decisions/verdict.md).
+ * the cluster has not run (doc/decisions/lineage.md).
  *
  * These polls do not replace the questions of health_blank.c: a peer that knew nothing when it was
  * polled may later learn that this member has run. */

@@ -3,7 +3,7 @@
  * A cluster that was grown from one member keeps the IDs of that founding. If its first member
  * starts on an empty directory, that member founds a second cluster with the same IDs, and knows no
  * peer to ask. Any other member that names only itself founds one with other IDs. Only the requests
- * of the old peers reveal the mistake (doc/decisions/divergence.md). */
+ * of the old peers reveal the mistake (doc/decisions/lineage.md). */
 #include "health/health_int.h"
 #include "pb/raftpb.h"
 

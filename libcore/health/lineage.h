@@ -1,5 +1,5 @@
 /* Which lineage a member belongs to, and whether its data equals the data of the other members
- * (doc/decisions/divergence.md).
+ * (doc/decisions/lineage.md).
  *
  * A restore or a second founding can reuse a cluster's IDs. Raft would then mix two unrelated logs,
  * so members of different lineages exchange no raft messages. A member learns the lineages of its

@@ -1,5 +1,5 @@
 /* --auto-rejoin: a member that has lost its data is replaced by one with a new ID
- * (doc/decisions/rejoin.md).
+ * (doc/decisions/lineage.md).
  *
  * The requester asks the other members, in rounds, what they know about the requester's ID.
  * health/lobby.h has its decisions. Each question lets the leader take one more step:

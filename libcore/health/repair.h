@@ -1,5 +1,5 @@
 /* The repair of a damaged store, and the advice for damage that cannot be repaired
- * (doc/decisions/repair.md).
+ * (doc/decisions/lineage.md).
  *
  * A member replaces its damaged store by the store of a healthy member, the donor. The member keeps
  * its ID and its WAL, so it can vote and acknowledge entries meanwhile.

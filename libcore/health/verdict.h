@@ -1,4 +1,4 @@
-/* Whether a member may found a cluster, campaign, vote and serve (doc/decisions/verdict.md).
+/* Whether a member may found a cluster, campaign, vote and serve (doc/decisions/lineage.md).
  *
  * health/verdict.def has the rules. Callers gather facts and act only on the verdict, so that a
  * start, the lobby and a running member cannot disagree.

@@ -8,7 +8,7 @@
  *
  * A call and its retries use the same lease, and therefore share one key. An abandoned call must
  * not delete the key after a retry was granted the lock, or two clients could hold the lock. Three
- * rules prevent that (doc/decisions/repeated-locks.md):
+ * rules prevent that (doc/decisions/raft.md):
  *   1. A claim owns the lock only if the claim has created the key and the key was not written
  *      since, or if the claim adopts the key at the head of the queue by writing the key again.
  *   2. A claim withdraws the key only if the latest write is the claim's own, or was made while an

@@ -1,4 +1,4 @@
-/* Judging the addition of a learner whose entry names no limit (doc/decisions/learner-limit.md).
+/* Judging the addition of a learner whose entry names no limit (doc/decisions/raft.md).
  *
  * Upstream and our earlier releases propose such entries, and accept or refuse them by the
  * --max-learners that they have when they apply them. This member's flag may be another, so where

@@ -1,4 +1,4 @@
-/* Keeps a member that catches up within the quota (doc/decisions/catch-up.md).
+/* Keeps a member that catches up within the quota (doc/decisions/raft.md).
  *
  * The other members had time to commit and compact between the entries that this one gets all at
  * once. If it applied them at full speed, its runs and the history that it has yet to remove would

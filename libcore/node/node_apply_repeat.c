@@ -1,4 +1,4 @@
-/* Proposes a write again once its copy can no longer commit (doc/decisions/repeated-proposals.md).
+/* Proposes a write again once its copy can no longer commit (doc/decisions/raft.md).
  *
  * A waiter has its `entry` for as long as the proof holds: any copy that may still commit is an
  * entry of the waiter's `term`, and none is among the entries that the store has. */

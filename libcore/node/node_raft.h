@@ -99,7 +99,7 @@ int node_raft_message(struct node_raft *n, const struct raft_message *m);
 void node_raft_unreachable(struct node_raft *n, raft_id id);
 
 /* Reports that a connection has opened or closed on which member `id` has made the promise of
- * doc/decisions/repeated-proposals.md. The driver writes a marked proposal only to such a
+ * doc/decisions/raft.md. The driver writes a marked proposal only to such a
  * connection, and only once, or else drops the message. Otherwise a write could commit twice. */
 void node_raft_promise(struct node_raft *n, raft_id id, bool open);
 

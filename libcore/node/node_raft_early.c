@@ -1,4 +1,4 @@
-/* Appends that arrive before their predecessor (doc/decisions/catch-up.md).
+/* Appends that arrive before their predecessor (doc/decisions/raft.md).
  *
  * etcd 3.7 sends each batch of messages in reverse order. Raft refuses all but the last to arrive,
  * and the leader then sends the rest again, reversed again. So a follower keeps such a run, and

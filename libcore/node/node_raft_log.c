@@ -6,7 +6,7 @@
  * The floor only rises. It is never below a restored, converted or installed snapshot
  * (storage/sendable.h), nor below a barrier: the addition of a learner that was refused, or an
  * entry that would harm upstream. Otherwise it follows COMPACT_LOG, and with `floor_by_size` only
- * as far as the entries outweigh the store. See doc/decisions/catch-up.md. */
+ * as far as the entries outweigh the store. See doc/decisions/raft.md. */
 #include "node/node_admit.h"
 #include "node/node_raft_int.h"
 #include "node/node_space.h"

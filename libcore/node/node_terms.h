@@ -3,7 +3,7 @@
  * All committed logs of a cluster are prefixes of one log. After most volumes were rolled back,
  * that no longer holds, and a snapshot would replace the only copy of the other branch. So a
  * leader's snapshot carries its terms, and the receiver compares them with its own
- * (doc/decisions/divergence.md). A request's ID holds a time, which tells two branches apart even
+ * (doc/decisions/lineage.md). A request's ID holds a time, which tells two branches apart even
  * if a term begins at the same index in both. The snapshot records of the WAL keep the terms whose
  * entries are purged.
  *

@@ -4,7 +4,7 @@
  * snapshot holds it from its first byte until it is discarded or installed, but loses it when its
  * term has passed, or when its sender is silent for the request timeout. A leader sends one
  * snapshot at a time to a member, gives it up when that member is silent for as long, and backs off
- * after a failure. See doc/decisions/catch-up.md.
+ * after a failure. See doc/decisions/raft.md.
  *
  * Thread: the raft actor, unless a comment says otherwise. */
 #ifndef NODE_NODE_TRANSFER_H

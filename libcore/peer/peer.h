@@ -81,7 +81,7 @@ struct peer_handler {
     void (*on_request)(void *arg, struct peer_exchange *x, const struct http1_request *req);
     /* A stream has opened or closed on which peer `id` promises to append a marked proposal only in
      * the marked term, and never to forward it. Setting this callback makes the same promise to all
-     * peers (doc/decisions/repeated-proposals.md). */
+     * peers (doc/decisions/raft.md). */
     void (*on_promise)(void *arg, raft_id id, bool open);
 };
 

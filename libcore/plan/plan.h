@@ -1,6 +1,6 @@
 /* The plan of a command that changes many keys: keys in; operations, refusals and further queries
  * out. No command has rules of its own, so that a fix reaches all of them.
- * doc/decisions/changing-many-keys.md has the reasons.
+ * doc/decisions/tools.md has the reasons.
  *
  * 1. An unsorted source first gives each of its keys to plan_admit().
  * 2. Each key of either side goes to plan_decide(), with its stored and its wanted version.

@@ -1,4 +1,4 @@
-/* The commit index that a log proves by itself (doc/decisions/changes-of-members.md).
+/* The commit index that a log proves by itself (doc/decisions/raft.md).
  *
  * A configuration takes effect when it is applied, and the majorities of two configurations overlap
  * only if those are one change apart. So a member must not campaign with more than one change after

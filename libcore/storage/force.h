@@ -1,5 +1,5 @@
 /* --force-new-cluster: removes the other members, unless the flag was left in the settings
- * (doc/decisions/verdict.md).
+ * (doc/decisions/lineage.md).
  *
  * Two or more other voters can commit writes without this member, while a single one cannot. Only
  * then can the flag split the cluster, or go back in its history. So only then is it checked, and
@@ -9,6 +9,8 @@
  *
  * member/last-start is empty if the member's last start lacked the flag, and has the word "forced"
  * if that start had the flag. Upstream, releases up to 0.7.0 and restores leave no such file.
+ * A forced start is refused after a forced one. Without the file, it continues only if another
+ * initial member is still a member, since a forced start would have removed that one.
  *
  * Thread: the one that starts the member. Arguments are borrowed. */
 #ifndef STORAGE_FORCE_H

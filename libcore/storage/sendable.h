@@ -5,7 +5,7 @@
  * instead. The "floor" is the last index that is never sent. A restore and an installation show in
  * the WAL, but a conversion does not. So the file member/log-floor names the index after which this
  * program has written the WAL. Without that file, the floor is the newest snapshot. See
- * doc/decisions/catch-up.md.
+ * doc/decisions/raft.md.
  *
  * A tool that changes the store records its snapshot twice. That mark is in the WAL, so it survives
  * a move to upstream and back. Entries before the mark are neither sent nor replayed to rebuild a

@@ -1,7 +1,7 @@
 /* What make-mirror must know of its destination: whether that is the source, and whether it has
  * been restored. A cluster ID shows neither. Two clusters have the same ID if they were
  * bootstrapped with the same flags, and a restore may keep it.
- * doc/decisions/following.md explains the order of the checks. */
+ * doc/decisions/tools.md explains the order of the checks. */
 #include <inttypes.h>
 #include <stdio.h>
 

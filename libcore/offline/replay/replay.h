@@ -18,7 +18,7 @@ struct offline__replay {
      * one follows the consistent index. */
     int (*next)(void *arg, struct apply_entry *out, struct errmsg *em);
     /* Returns whether this learner is known to have run. If not, an entry that adds it and names no
-     * limit is judged by upstream's default (doc/decisions/learner-limit.md). NULL: all have. */
+     * limit is judged by upstream's default (doc/decisions/raft.md). NULL: all have. */
     bool (*has_started)(void *arg, uint64_t member_id);
     /* Returns the last revision to which a forced start has raised the store up to the entry at
      * `index`, or 0. The replay ends there if `to_revision` was skipped. May be NULL. */

@@ -1,4 +1,4 @@
-/* The streams that carry marked proposals (doc/decisions/repeated-proposals.md).
+/* The streams that carry marked proposals (doc/decisions/raft.md).
  *
  * A stream belongs to one process at each end. Its writer learns late that the reader has ended,
  * and its raft half later still. */

@@ -1,5 +1,5 @@
 /* Lasting faults of a leader: it is lost under its followers' writes, or it is slow
- * (doc/decisions/repeated-proposals.md, doc/decisions/health.md). */
+ * (doc/decisions/raft.md, doc/decisions/health.md). */
 #include "overload.h"
 #include "sim.h"
 
