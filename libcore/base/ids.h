@@ -1,4 +1,4 @@
-/* A counter of request IDs, as upstream's idutil.Generator (doc/spec/disk-format.md, section 7).
+/* A counter of request IDs, as upstream's idutil.Generator (test/spec/disk-format.md, section 7).
  * The high bits are a prefix that no other member has (node_ids_avoid()), so no two members draw
  * the same ID. */
 #ifndef BASE_IDS_H

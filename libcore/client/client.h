@@ -115,7 +115,7 @@ int client_login(struct client *c, struct client_status *st);
 uint64_t client_login_count(const struct client *c);
 
 /* After which failures a request is repeated. Each includes the ones before it. The first two are
- * those of upstream's client (doc/spec/cli-etcdctl.md 4.5), and end after 100 tries. */
+ * those of upstream's client (test/spec/cli-etcdctl.md 4.5), and end after 100 tries. */
 enum client_repeat {
     CLIENT_REPEAT_REFUSED, /* the server has surely not begun it */
     CLIENT_REPEAT_READ,    /* the member or the connection is unavailable */

@@ -3,7 +3,7 @@
  * Each request becomes an in-process call (rpc/transport/local.h), and so passes the same checks
  * and counts in the same metrics as a gRPC request. The routes come from the rows of rpc/rpc.def,
  * and the JSON mapping from the protobuf descriptors; the gateway has no code for a particular
- * method. doc/spec/http.md, section 4, specifies the behaviour.
+ * method. test/spec/http.md, section 4, specifies the behaviour.
  *
  * Thread: a gateway belongs to one I/O thread. Any thread may call gateway_body_bytes_max(). */
 #ifndef GATEWAY_GATEWAY_H

@@ -1,6 +1,6 @@
 /* Protobuf's JSON mapping in both directions, driven by the message descriptors.
  *
- * The mapping is that of upstream's gateway (doc/spec/http.md 4). Both directions work on the wire
+ * The mapping is that of upstream's gateway (test/spec/http.md 4). Both directions work on the wire
  * format, without structs in between and without recursion. Only the field types of etcd's API are
  * supported: no floating-point numbers, fixed-width integers or maps. Pure; any thread. */
 #ifndef GATEWAY_TRANSCODE_H

@@ -237,7 +237,7 @@ bool node_never_started(const struct node_disk_state *disk);
  * another term there; `em` names both. */
 int node_restore(const struct node_disk_state *disk, struct raft_restored *out, struct errmsg *em);
 
-/* For --force-new-cluster (doc/spec/walkthroughs.md, section 10): commits the entries of
+/* For --force-new-cluster (test/spec/walkthroughs.md, section 10): commits the entries of
  * `restored`, which node_restore() has made of `disk`, and a RemoveNode for each member other than
  * `id`. An uncommitted change of members is dropped with all later entries.
  *

@@ -1,4 +1,4 @@
-/* The verdicts of the corruption checks (doc/spec/walkthroughs.md, section 11). Pure; any thread.
+/* The verdicts of the corruption checks (test/spec/walkthroughs.md, section 11). Pure; any thread.
  *
  * Hashes can only be compared at equal revision and equal compact revision. A member that did not
  * respond is left out of `peers`. */

@@ -1,5 +1,5 @@
 /* --strict-reconfig-check: whether a change of members would endanger the quorum
- * (doc/spec/server-behaviour.md, section 9). Pure; any thread. */
+ * (test/spec/server-behaviour.md, section 9). Pure; any thread. */
 #ifndef NODE_NODE_RECONFIG_H
 #define NODE_NODE_RECONFIG_H
 

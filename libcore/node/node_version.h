@@ -1,4 +1,4 @@
-/* Decisions about versions: of the cluster, of the store, and downgrades (doc/spec/walkthroughs.md,
+/* Decisions about the versions of the cluster and store, and downgrades (test/spec/walkthroughs.md,
  * section 9). The functions are pure; any thread may call them. */
 #ifndef NODE_NODE_VERSION_H
 #define NODE_NODE_VERSION_H

@@ -2,7 +2,7 @@
  *
  * An older server judges some requests differently, so the store first gets the committed entries.
  * Such a server also refuses a cluster version above its own, in the store and in any entry that it
- * replays (doc/spec/walkthroughs.md, 9), so a lower one is a change outside the log (dir/dir.h). A
+ * replays (test/spec/walkthroughs.md, 9), so a lower one is a change outside the log (dir/dir.h). A
  * newer server raises the version again by itself. Thread: one at a time. */
 #ifndef OFFLINE_DOWNGRADE_H
 #define OFFLINE_DOWNGRADE_H

@@ -1,4 +1,4 @@
-/* Prints responses in etcdctl's five output formats (doc/spec/cli-etcdctl.md, section 5), and as
+/* Prints responses in etcdctl's five output formats (test/spec/cli-etcdctl.md, section 5), and as
  * JSON lines. Scripts parse the five formats, so the output must match upstream's byte for byte. */
 #ifndef PRINT_PRINT_H
 #define PRINT_PRINT_H

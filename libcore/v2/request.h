@@ -1,4 +1,4 @@
-/* Parses the path and the form of a request to /v2/keys (doc/spec/v2-api.md 1). Any thread. */
+/* Parses the path and the form of a request to /v2/keys (test/spec/v2-api.md 1). Any thread. */
 #ifndef V2_REQUEST_H
 #define V2_REQUEST_H
 

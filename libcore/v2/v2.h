@@ -1,5 +1,5 @@
 /* The v2 API: /v2/keys, /v2/members, /v2/machines and /v2/stats (doc/reference/v2.md,
- * doc/spec/v2-api.md).
+ * test/spec/v2-api.md).
  *
  * The module is an in-process client of the v3 handlers (rpc/transport/local.h). The v2 tree is
  * stored in ordinary keys (v2/layout.h), each write is one guarded transaction, and `wait` follows

@@ -6,7 +6,7 @@
 #include <stddef.h>
 
 /* Whether `relative` ("spec/enums.tsv") is there; then `out` is its path. It is below $SHARED,
- * which test/rules.mk sets. Files under "spec/" are in doc/ of the working directory. */
+ * which test/rules.mk sets. Files under "spec/" are in test/ of the working directory. */
 enum { SHARED_PATH_BYTES_MAX = 4096 };
 bool shared_find(const char *relative, char out[SHARED_PATH_BYTES_MAX]);
 

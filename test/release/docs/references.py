@@ -58,7 +58,7 @@ def broken_in_sources(root):
     sources = files(root, "libcore/**/*.[ch]", "libcore/**/*.def", "cmd/**/*.[ch]", "test/spec/*")
     bases = (root, f"{root}/doc", f"{root}/test/spec", f"{root}/doc/reference")
     return [f"{os.path.relpath(source, root)}: {page}" for source in sources
-            for page in CITED_PAGE.findall(read(source).replace("doc/" "spec/", "test/spec/"))
+            for page in CITED_PAGE.findall(read(source))
             if not any(os.path.exists(f"{base}/{page}") for base in bases)]
 
 
