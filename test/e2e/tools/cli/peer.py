@@ -29,6 +29,11 @@ PEER = os.environ.get("ETCDCTL_PEER")
 SERVERS = [("ours", os.path.join(BIN, "etcd-server"))] + ([("upstream", os.environ["ETCD_PEER"])] if "ETCD_PEER" in os.environ else [])
 FORMATS = ("simple", "json", "fields", "protobuf", "table", "yaml")
 LOG_LINE = re.compile(rb'^(?:\{"level":|stty: |\d{4}-\d\d-\d\dT\S+\t(?:debug|info|warn|error)\t)[^\n]*\n', re.M)
+CORRECTED_ERRORS = {
+    b"only for `--write-out=fields`": b"only for `--write-out=fields`, simple or jsonl",
+    b"getMinCreateRev(=5) > getMaxCreateRev(=4)": b"--min-create-rev=5 is above --max-create-rev=4",
+    b"getMinModRev(=5) > getMaxModRev(=4)": b"--min-mod-rev=5 is above --max-mod-rev=4",
+    b'consistency flag "l"': b'consistency flag "q"'}
 DURATION = re.compile(rb"(?:\d+h)?(?:\d+m)?[0-9.]+(?:ns|\xc2\xb5s|ms|s)\b")
 
 
@@ -362,7 +367,7 @@ def cleaned(line, server, out, err):
 
 def on_purpose(line, ours, theirs):
     """Whether the difference is a documented one: get has tables and counts, an
-    unknown subcommand fails, a watch's command has more variables, and RaftTerm is printed once.
+    unknown subcommand fails, a watch's command has more variables, and errors name the real input.
     A duration needs no unit. What upstream drops is refused, and no change fails by its format.
     """
     if re.search(rb"takes (no|at most \d) arguments|must not be negative", ours[2]):
@@ -379,10 +384,12 @@ def on_purpose(line, ours, theirs):
         return (ours[0], theirs[0]) == (0, 4) and b" KEY " in ours[1]
     if line.words[2:] in (["--command-timeout=5"], ["--keepalive-time=1"]):
         return ours[0] == 0 and b"missing unit in duration" in theirs[2]
-    if b"--count-only is only for" in theirs[2]:
-        return ours[0] == 0 and ours[1].strip().isdigit()
-    once = re.sub(rb'("RaftIndex" : \d+\n)"RaftTerm" : \d+\n', rb"\1", theirs[1])
-    return ours == (theirs[0], once, theirs[2])
+    if b"--count-only is only for" in theirs[2] and ours[0] == 0:
+        return ours[1].strip().isdigit()
+    said = theirs[2]
+    for upstreams, corrected in CORRECTED_ERRORS.items():
+        said = said.replace(upstreams, corrected)
+    return ours == (theirs[0], theirs[1], said)
 
 
 class Differ:
