@@ -93,7 +93,7 @@ static int add_batch(struct feed *f, struct bytes response)
      * resumed after it would miss the other parts. */
     if (made.header.revision > made.last && made.header.revision - PART_REVISIONS >= f->next)
         made.header.revision = made.last;
-    made.mark = proxy__mark_new(hub->p, last);
+    made.mark = proxy__mark_new(hub->p, response, last);
     *b = made;
     list_push_back(&hub->batches, &b->link);
     f->next = b->last + 1;

@@ -18,14 +18,29 @@ struct mark {
     uint8_t packed[]; /* `len` bytes: a struct follow_mark, up to the end of its key */
 };
 
-struct mark *proxy__mark_new(struct proxy *p, struct bytes event)
+/* A key that one transaction has put and deleted may never have been readable. */
+static bool is_put_too(struct bytes response, const struct pb_kv *deleted)
+{
+    struct pb_reader r = pb_reader_of(response);
+    struct bytes event;
+    struct pb_kv kv;
+    while (proxy__next(&r, WATCHED_EVENTS, &event)) {
+        if (proxy__number(event, EVENT_TYPE) != EVENT_TYPE_DELETE &&
+            pb_kv_decode(proxy__field(event, EVENT_KV), &kv) == 0 &&
+            kv.mod_revision == deleted->mod_revision && bytes_eq(kv.key, deleted->key))
+            return true;
+    }
+    return false;
+}
+
+struct mark *proxy__mark_new(struct proxy *p, struct bytes response, struct bytes event)
 {
     struct follow_mark whole;
     struct pb_kv kv;
     whole.revision = 0;
     if (pb_kv_decode(proxy__field(event, EVENT_KV), &kv) == 0)
         follow_mark_set(&whole, &kv, proxy__number(event, EVENT_TYPE) == EVENT_TYPE_DELETE);
-    if (whole.revision <= 0) return NULL;
+    if (whole.revision <= 0 || (whole.deleted && is_put_too(response, &kv))) return NULL;
     const size_t len = offsetof(struct follow_mark, key) + whole.key_len;
     struct mark *m = alloc_new(p->alloc, sizeof *m + len);
     if (m == NULL) return NULL;

@@ -158,8 +158,8 @@ int proxy__watcher_check_start(struct watcher *w);
 
 /* --- proxy_watch_mark.c ----------------------------------------------------------------------- */
 
-/* Gives the mark of an encoded event, or NULL if it has none or memory is short. */
-struct mark *proxy__mark_new(struct proxy *p, struct bytes event);
+/* Gives the mark of the last event of `response`, or NULL if it has none or memory is short. */
+struct mark *proxy__mark_new(struct proxy *p, struct bytes response, struct bytes event);
 size_t proxy__mark_bytes(const struct mark *m);
 /* Drops the reference in `*slot`, and stores a new one to `m`. Either may be NULL. */
 void proxy__mark_set(struct mark **slot, struct mark *m);

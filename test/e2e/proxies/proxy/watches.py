@@ -10,7 +10,7 @@ from harness import Member, expect, expect_in, until
 from proxied import (CLIENTS, DELETE, NO_LEADER, PUT, SETTINGS, Proxy, Response, Watch,
                      await_lineage, client, metric, paused, revision, rolled_back, setup, three,
                      watches_at)
-from raw import message, op_put
+from raw import KV, message, op_delete, op_put, op_txn, txn
 
 
 def watchers_of_one_key_share_one_watch(folder):
@@ -167,6 +167,18 @@ def a_copied_directory_cancels_the_watches_whose_last_event_it_lacks(folder):
         expect({(r.id, r.compacted) for r in (watch.next(), watch.next())}, {(0, last), (1, last)})
     for key in "ab":
         expect({e.value for got in watches[key].events(2).values() for e in got}, {"new"})
+
+
+def a_key_that_one_txn_has_put_and_deleted_is_no_restore(folder):
+    m, proxy, direct, _ = setup(folder)
+    watch = Watch(proxy).create("k")
+    steps = [op_txn(success=[op]) for op in (op_put("k", "v"), op_delete("k"))]
+    expect(direct.call(KV + "Txn", txn(success=steps)).code, 0)
+    watch.events(2)
+    with paused(proxy):
+        m.kill()
+        client(m.start()).put("k", "new")
+    expect([event.value for event in watch.next().events], ["new"])
 
 
 def a_restore_cancels_the_watches_that_were_not_read(folder):
@@ -464,6 +476,7 @@ SHORT = [watchers_of_one_key_share_one_watch, a_watcher_from_the_past_catches_up
          clients_that_do_not_read_keep_no_other_out,
          a_restore_cancels_the_watches_that_were_ahead_of_it,
          a_restore_cancels_the_watches_that_it_has_passed,
+         a_key_that_one_txn_has_put_and_deleted_is_no_restore,
          a_copied_directory_cancels_the_watches_whose_last_event_it_lacks,
          a_watcher_of_a_future_revision_survives_a_restart,
          a_watcher_of_an_abandoned_history_is_canceled,
