@@ -31,7 +31,6 @@ const struct cli_flag utl_defrag_rows[UTL_DEFRAG_ROWS] = {
      NULL},
     {"wal-dir", CLI_STRING, 0, DIRS(wal_dir), NULL,
      "the member's WAL directory; accepted and ignored, since no WAL is needed", NULL},
-    {"store-format", CLI_STRING, 0, DIRS(format), NULL, NULL, NULL},
     {"store-compression", CLI_STRING, 0, DIRS(compression), "auto",
      "compression of values: auto, zstd or none", "auto zstd none"},
     {"quota-backend-bytes", CLI_INT, 0, DIRS(quota_bytes), NULL,
@@ -140,7 +139,6 @@ int utl_defrag(void *arg, struct cli_call *call, struct errmsg *em)
     if (status == CLI_OK) status = defrag_how(v, &how, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
-    utl_warn_of_format(u, call);
     utl_begin_job(u, call);
     struct errmsg why = {{0}};
     int rc = offline_defrag(&u->tool.opts, cli_text(v->data_dir), how, &r, &why);
@@ -539,7 +537,6 @@ int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
     int status = check_migrate(&values, call, &m.target, em);
     if (status == CLI_OK) status = check_data_dir(u, cli_text(v->data_dir), em);
     if (status != CLI_OK) return status;
-    if (m.to_lmdb) utl_warn_of_format(u, call);
     utl_begin_job(u, call);
     offline_use_source(&u->tool, &(struct offline_source){.wal_dir = v->wal_dir});
     const bool plain = m.target == 0;

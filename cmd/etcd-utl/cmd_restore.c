@@ -473,7 +473,6 @@ static int restore(struct job *j, struct errmsg *em)
 {
     const struct offline_restore_mode mode = {.to_bbolt = to_bbolt(&j->v), .dry_run = j->v.dry_run};
     struct offline_restore *r = NULL;
-    utl_warn_of_format(j->u, j->source.call);
     int rc = choose_by_flags(j, em);
     if (rc == 0) rc = offline_restore_new(&j->u->tool.opts, mode, &r);
     if (rc < 0) return rc;

@@ -18,14 +18,6 @@ bool utl_given(const struct cli_call *call, const char *name)
     return flag != NULL && cli_flag_changed(t, flag);
 }
 
-void utl_warn_of_format(struct utl *u, const struct cli_call *call)
-{
-    static const char WHY[] = "no longer has an effect; remove it";
-    if (utl_given(call, "store-format")) cli_printf(&u->err, "warning: --store-format %s\n", WHY);
-    if (getenv("ETCD_STORE_FORMAT") != NULL)
-        cli_printf(&u->err, "warning: ETCD_STORE_FORMAT %s\n", WHY);
-}
-
 void utl_begin(struct utl *u, const struct cli_call *call)
 {
     struct offline_opts *o = &u->tool.opts;

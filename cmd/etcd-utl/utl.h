@@ -66,8 +66,6 @@ int utl_required(struct cli_call *call, const char *const *names, struct errmsg 
  * after the command's `own` ones in its place. Returns whether there is either. */
 bool utl_take_data_dir(struct cli_call *call, size_t own, struct bytes *dir);
 
-/* Warns of a leftover flag or variable with which earlier releases chose a store's format. */
-void utl_warn_of_format(struct utl *u, const struct cli_call *call);
 
 /* Prints `word` so that a shell reads it as one argument (restore_offer.c). */
 void utl_put_word(struct cli_out *out, const char *word);
@@ -128,7 +126,7 @@ enum { UTL_IMPORT_ROWS = 4 };
 extern const struct cli_flag utl_import_rows[UTL_IMPORT_ROWS];
 
 struct utl_dir_values {
-    struct bytes data_dir, wal_dir, target, storage, format, compression;
+    struct bytes data_dir, wal_dir, target, storage, compression;
     struct offline_source source; /* of snapshot save, compact and check */
     int64_t revision, quota_bytes;
     bool force, dry_run, skip_damaged;
@@ -151,7 +149,7 @@ struct utl_du_values {
 enum {
     UTL_DU_ROWS = 6,
     UTL_RESTORE_ROWS = 19,
-    UTL_DEFRAG_ROWS = 6,
+    UTL_DEFRAG_ROWS = 5,
     UTL_MIGRATE_ROWS = 7,
     UTL_COMPACT_ROWS = 4,
     UTL_CHECK_ROWS = 2,

@@ -254,8 +254,7 @@ static bool is_section(const char *path)
 static int take_former(struct reader *r, const struct config_former *f, const struct node *value)
 {
     char text[FILE_NUMBER_BYTES_MAX];
-    if (value->kind != NODE_SCALAR && f->id != CONFIG_COUNT)
-        return refuse(r, value, f->name, "takes one value");
+    if (value->kind != NODE_SCALAR) return refuse(r, value, f->name, "takes one value");
     return config__former_note(r->c, f, as_flag(config__former_kind(f), value->text, text),
                                CONFIG_FROM_FILE, r->em);
 }

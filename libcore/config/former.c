@@ -40,7 +40,6 @@ static const struct config_former FORMER[] = {
     {"experimental-warning-apply-duration", CONFIG_warning_apply_duration, NULL},
     {"experimental-warning-unary-request-duration", CONFIG_warning_unary_request_duration, NULL},
     {"experimental-watch-progress-notify-interval", CONFIG_watch_progress_notify_interval, NULL},
-    {"store-format", CONFIG_COUNT, NULL},
     {"ClientTLSInfo: AllowedCN", CONFIG_client_cert_allowed_cn, NULL},
     {"ClientTLSInfo: AllowedHostname", CONFIG_client_cert_allowed_hostname, NULL},
     {"ClientTLSInfo: CRLFile", CONFIG_client_crl_file, NULL},
@@ -67,17 +66,12 @@ bool config__former_is_flag(const struct config_former *f)
 
 enum config_kind config__former_kind(const struct config_former *f)
 {
-    if (f->id == CONFIG_COUNT) return CONFIG_STRING;
     return f->gate != NULL ? CONFIG_BOOL : config_flags()[f->id].kind;
 }
 
 int config__former_note(struct config *c, const struct config_former *f, const char *value,
                         enum config_origin origin, struct errmsg *em)
 {
-    if (f->id == CONFIG_COUNT) {
-        return config__warn(
-            c, "--%s no longer has an effect; remove the flag, its variable or its key", f->name);
-    }
     if (c->former == NULL) c->former = arena_zero(&c->arena, FORMER_COUNT * sizeof *c->former);
     if (c->former == NULL) return E_NOMEM;
     struct config_former_value *v = &c->former[f - FORMER];

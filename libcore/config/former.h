@@ -2,8 +2,7 @@
  *
  * They are the --experimental-* flags of etcd 3.6 and earlier, and the keys by which upstream's
  * file reaches into its TLS structs. Their values are collected while the input is read, and
- * applied afterwards, so that a setting's own name wins wherever it stands. A setting that has been
- * removed has no successor, and only gets a warning. */
+ * applied afterwards, so that a setting's own name wins wherever it stands. */
 #ifndef CONFIG_FORMER_H
 #define CONFIG_FORMER_H
 
@@ -11,7 +10,7 @@
 
 struct config_former {
     const char *name;  /* of a flag and its key, or a path with ": " that is only a key */
-    enum config_id id; /* of the successor; CONFIG_COUNT: none */
+    enum config_id id; /* of the successor */
     const char *gate;  /* or NULL; the name is then a boolean for this feature gate */
 };
 

@@ -81,30 +81,12 @@ static void expect_effect(const struct config_former *f, int rc)
     expect_warning(advice);
 }
 
-static void expect_ignored(int rc)
-{
-    assert_int_equal(rc, 0);
-    expect_warning("--store-format no longer has an effect");
-}
-
-static void test_a_removed_setting_only_warns(void **state)
-{
-    expect_ignored(parse("--store-format", "2", NULL));
-    expect_ignored(parse("--store-format=", NULL, NULL));
-    expect_ignored(parse(NULL, NULL, "ETCD_STORE_FORMAT=nonsense"));
-    expect_ignored(parse("--store-format=1", NULL, "ETCD_STORE_FORMAT=2"));
-    expect_ignored(parse_file("store-format: 2.0\n", NULL));
-    expect_ignored(parse_file("store-format: [1, 2]\n", NULL));
-    expect_ignored(parse_file("store-format: {a: b}\n", NULL));
-    expect_ignored(parse_file("name: a\n", "--store-format=4"));
-}
-
 static void test_each_old_flag_acts_as_flag_variable_and_key(void **state)
 {
     const struct config_former *f;
     char text[TEXT_BYTES];
     for (size_t i = 0; (f = config__former_at(i)) != NULL; i++) {
-        if (!config__former_is_flag(f) || f->id == CONFIG_COUNT) continue;
+        if (!config__former_is_flag(f)) continue;
         (void)snprintf(text, sizeof text, "--%s=%s", f->name, value_for(f));
         expect_effect(f, parse(text, NULL, NULL));
         (void)snprintf(text, sizeof text, "%s: %s\n", f->name, value_for(f));
@@ -179,7 +161,6 @@ static int release(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_a_removed_setting_only_warns),
         cmocka_unit_test(test_each_old_flag_acts_as_flag_variable_and_key),
         cmocka_unit_test(test_only_a_boolean_takes_no_word),
         cmocka_unit_test(test_the_successor_wins_wherever_it_stands),

@@ -67,24 +67,6 @@ def defragmented_size(member, *flags):
     return os.path.getsize(db(member))
 
 
-def a_leftover_choice_only_warns(folder, value):
-    def expect_warning(*arguments, count=1):
-        done = subprocess.run([f"{BIN}/etcd-utl", *arguments], capture_output=True, text=True,
-                              env={**os.environ, **variable}, check=False)
-        expect((done.returncode, done.stderr.count(warning), format_of(m)), (0, count, 3), done)
-
-    variable, warning = {"ETCD_STORE_FORMAT": value}, "no longer has an effect"
-    m = backed_up(folder, {"/pod": POD}, "--store-format", value, env=variable)
-    expect((format_of(m), m.log().count(warning)), (3, 2), m.log())
-    expect_warning("defrag", m.data, "--store-format", value, count=2)
-    shutil.rmtree(m.data)
-    expect_warning("snapshot", "restore", f"{folder}/backup.db", f"--data-dir={m.data}")
-    utl("migrate", m.data, "--to-storage=bbolt")
-    expect_warning("migrate", m.data, "--to-storage=lmdb")
-    utl("migrate", m.data, "--to-storage=bbolt")
-    expect((get_all(m.start()), metric(m, FORMAT)), ({"/pod": POD}, 3), "converted at a start")
-
-
 def the_tools_keep_an_older_format_except_defrag_and_restore(folder):
     """The last write is only in the WAL."""
     for number, defragmented in ((1, 1), (2, 3)):
@@ -229,8 +211,5 @@ def register(tap):
         a_conversion_beyond_the_quota_changes_nothing,
     ):
         tap.case("formats: " + case.__name__.replace("_", " "), case)
-    for value in ("2", "nonsense"):
-        tap.case(f"formats: a leftover choice only warns ({value})", a_leftover_choice_only_warns,
-                 value)
     tap.long_case("formats: json fills a quota no sooner than in format 2",
                   json_fills_a_quota_no_sooner_than_in_format_2)
