@@ -23,8 +23,7 @@ const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS] = {
     {"name", CLI_STRING, 0, AT(name), NULL,
      "the member's name (default: from --config-file or --env-file, or else from its store)", NULL},
     {"undo", CLI_STRING, 0, AT(undo), NULL,
-     "bring back data that was set aside; give the name or number that was printed for it", NULL},
-    {"set-aside", CLI_BOOL, 0, AT(set_aside), NULL, NULL, NULL}};
+     "bring back data that was set aside; give the name or number that was printed for it", NULL}};
 
 /* What etcd.service sets unless its environment file does. */
 static const char UNIT_DATA_DIR[] = "/var/lib/etcd/default";
@@ -140,7 +139,7 @@ int utl_install(void *arg, struct cli_call *call, struct errmsg *em)
     int64_t undo_number = undoes ? 0 : -1;
     const int status = parse_undo(v, call, &undo_number, em);
     if (status != CLI_OK) return status;
-    if (call->args.count + undoes + v->set_aside != 1)
+    if (call->args.count + undoes != 1)
         return cli_fail(em, CLI_BAD_ARGS,
                         "snapshot install needs either a restored member's directory or --undo");
     return run(arg, call, v, undo_number, em);

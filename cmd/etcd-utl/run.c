@@ -1,6 +1,5 @@
 /* What the commands begin with, and the short ones. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -66,7 +66,6 @@ int utl_required(struct cli_call *call, const char *const *names, struct errmsg 
  * after the command's `own` ones in its place. Returns whether there is either. */
 bool utl_take_data_dir(struct cli_call *call, size_t own, struct bytes *dir);
 
-
 /* Prints `word` so that a shell reads it as one argument (restore_offer.c). */
 void utl_put_word(struct cli_out *out, const char *word);
 
@@ -111,10 +110,10 @@ struct utl_restore_values {
 
 struct utl_install_values {
     struct bytes data_dir, wal_dir, name, config_file, env_file, undo;
-    bool empty, set_aside;
+    bool empty;
 };
 
-enum { UTL_INSTALL_ROWS = 8, UTL_SET_ASIDE_ROWS = 5 /* the first of those */ };
+enum { UTL_INSTALL_ROWS = 7, UTL_SET_ASIDE_ROWS = 5 /* the first of those */ };
 extern const struct cli_flag utl_install_rows[UTL_INSTALL_ROWS];
 
 struct utl_import_values {

@@ -65,11 +65,10 @@ const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS] = {
     {"jsonl", CLI_BOOL, 0, PUT(bulk.jsonl), NULL, "bulk: read one JSON object per line", NULL},
     {"no-leases", CLI_BOOL, 0, PUT(bulk.no_leases), NULL, "bulk: ignore the leases in the input",
      NULL},
-    {"null", CLI_BOOL, '0', PUT(bulk.stdin0), NULL, "bulk: read NUL-terminated keys and values",
+    {"null", CLI_BOOL, '0', PUT(bulk.null), NULL, "bulk: read NUL-terminated keys and values",
      NULL},
     {"skip", CLI_INT, 0, PUT(bulk.skip), NULL,
-     "bulk: skip this many lines or pairs, to continue an interrupted run", NULL},
-    {"stdin0", CLI_BOOL, 0, PUT(bulk.stdin0), NULL, NULL, NULL}};
+     "bulk: skip this many lines or pairs, to continue an interrupted run", NULL}};
 
 const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
     {"from-key", CLI_BOOL, 0, DEL(from_key), NULL, "select all keys from the given key onwards",
@@ -93,10 +92,9 @@ const struct cli_flag cli_del_rows[CLI_DEL_ALL_ROWS] = {
     {"escape", CLI_BOOL, 0, DEL(bulk.escape), NULL, "bulk: read the output of get --escape", NULL},
     {"jsonl", CLI_BOOL, 0, DEL(bulk.jsonl), NULL, "bulk: read one JSON object per line", NULL},
     {"lines", CLI_BOOL, 0, DEL(bulk.lines), NULL, "bulk: read one key per line", NULL},
-    {"null", CLI_BOOL, '0', DEL(bulk.stdin0), NULL, "bulk: read NUL-terminated keys", NULL},
+    {"null", CLI_BOOL, '0', DEL(bulk.null), NULL, "bulk: read NUL-terminated keys", NULL},
     {"skip", CLI_INT, 0, DEL(bulk.skip), NULL,
-     "bulk: skip this many lines or keys, to continue an interrupted run", NULL},
-    {"stdin0", CLI_BOOL, 0, DEL(bulk.stdin0), NULL, NULL, NULL}};
+     "bulk: skip this many lines or keys, to continue an interrupted run", NULL}};
 
 /* --- ranges ------------------------------------------------------------------------------------------ */
 

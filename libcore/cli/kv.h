@@ -22,7 +22,7 @@ struct cli_get_values {
 
 /* Many keys from standard input. */
 struct cli_bulk_values {
-    bool stdin0, jsonl, base64, lines, escape, no_leases;
+    bool null, jsonl, base64, lines, escape, no_leases;
     int64_t batch, skip;
     bool if_absent, if_unchanged;
 };
@@ -53,8 +53,8 @@ struct cli_del_values {
 enum { CLI_GET_ROWS = 15, CLI_PUT_ROWS = 4, CLI_DEL_ROWS = 4 };
 enum {
     CLI_GET_ALL_ROWS = CLI_GET_ROWS + 6,
-    CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 13,
-    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 13
+    CLI_PUT_ALL_ROWS = CLI_PUT_ROWS + 12,
+    CLI_DEL_ALL_ROWS = CLI_DEL_ROWS + 12
 };
 extern const struct cli_flag cli_get_rows[CLI_GET_ALL_ROWS];
 extern const struct cli_flag cli_put_rows[CLI_PUT_ALL_ROWS];

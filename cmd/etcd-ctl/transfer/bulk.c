@@ -285,7 +285,7 @@ static void choose_rules(const struct cli_bulk_values *v, struct bulk_opts *o)
 int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, const char *name,
                  bool other, struct bulk_opts *out, struct errmsg *em)
 {
-    if (v->stdin0 + (v->jsonl || v->base64) + (v->lines || v->escape) > 1)
+    if (v->null + (v->jsonl || v->base64) + (v->lines || v->escape) > 1)
         return cli_fail(em, CLI_BAD_ARGS,
                         "standard input has one format: choose `--jsonl` (and `--base64`), "
                         "`--null`, `--escape` or `--lines`");
@@ -302,10 +302,7 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
     if (v->batch < 1 || v->batch > BATCH_KEYS_MAX)
         return cli_fail(em, CLI_BAD_ARGS, "`--batch` must be from 1 to %d", (int)BATCH_KEYS_MAX);
     if (v->skip < 0) return cli_fail(em, CLI_BAD_ARGS, "`--skip` must not be negative");
-    out->form = v->stdin0   ? BULK_NULS
-                : v->escape ? BULK_ESCAPED
-                : v->lines  ? BULK_LINES
-                            : BULK_JSONL;
+    out->form = v->null ? BULK_NULS : v->escape ? BULK_ESCAPED : v->lines ? BULK_LINES : BULK_JSONL;
     out->base64 = v->base64;
     out->batch = (size_t)v->batch;
     out->skip = (uint64_t)v->skip;
@@ -315,5 +312,5 @@ int bulk_opts_of(const struct cli_bulk_values *v, const struct cli_words *args, 
 
 bool bulk_wanted(const struct cli_bulk_values *v)
 {
-    return v->stdin0 || v->jsonl || v->base64 || v->lines || v->escape;
+    return v->null || v->jsonl || v->base64 || v->lines || v->escape;
 }

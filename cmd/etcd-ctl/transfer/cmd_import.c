@@ -7,7 +7,7 @@ struct import_values {
     struct plan_rules plan;
     struct bytes dir, env_format;
     struct cli_words prefix_map, excluded;
-    bool refuse_unmapped, keep_unmapped, env, sync, exit_code, patch;
+    bool keep_unmapped, env, sync, exit_code, patch;
 };
 
 /* Returns whether the input has names, which the prefix turns into keys. */
@@ -40,10 +40,6 @@ static const char *check_map(const struct import_values *v)
         return "`--dir` and `--env` take `--prefix`, not `--prefix-map`";
     if (v->keep_unmapped && v->prefix_map.count == 0)
         return "`--keep-unmapped` needs `--prefix-map`";
-    if (v->refuse_unmapped && v->prefix_map.count == 0)
-        return "`--refuse-unmapped` needs `--prefix-map`";
-    if (v->refuse_unmapped && v->keep_unmapped)
-        return "`--refuse-unmapped` cannot be combined with `--keep-unmapped`";
     return NULL;
 }
 
@@ -73,7 +69,7 @@ static const char *check_condition(const struct import_values *v)
     if (v->bulk.if_absent) return "`--if-unchanged` cannot be combined with `--if-absent`";
     if (v->plan.dry_run && !v->sync)
         return "`--dry-run` shows the conflicts of `--if-unchanged` only with `--sync`";
-    if (has_names(v) || v->bulk.stdin0 || v->bulk.escape)
+    if (has_names(v) || v->bulk.null || v->bulk.escape)
         return "`--if-unchanged` needs JSON input, since no other format has revisions";
     return NULL;
 }
@@ -175,7 +171,7 @@ static const struct cli_flag ROWS[] = {
      "change nothing if --sync would delete more than N or N% of the keys", NULL},
     {"no-leases", CLI_BOOL, 0, AT(bulk.no_leases), NULL,
      "ignore the leases in the input, so that the keys do not expire", NULL},
-    {"null", CLI_BOOL, '0', AT(bulk.stdin0), NULL,
+    {"null", CLI_BOOL, '0', AT(bulk.null), NULL,
      "read NUL-terminated keys and values instead of JSON", NULL},
     OFFLINE_PATCH_ROW(AT(patch)),
     {"prefix", CLI_STRING, 0, AT(plan.prefix), NULL,
@@ -186,14 +182,12 @@ static const struct cli_flag ROWS[] = {
      "OLD=NEW: replace the prefix OLD of each key with NEW; the first matching rule is used; write "
      "\\= for a literal =",
      NULL},
-    {"refuse-unmapped", CLI_BOOL, 0, AT(refuse_unmapped), NULL, NULL, NULL},
     {"rev", CLI_INT, 0, AT(plan.revision), NULL,
      "with --sync --if-unchanged: the revision of the export; newer keys are not deleted", NULL},
     {"skip", CLI_INT, 0, AT(bulk.skip), NULL,
      "skip this many lines or pairs, to continue an interrupted import of a file", NULL},
     {"skip-invalid", CLI_BOOL, 0, AT(plan.filter.skips_invalid), NULL,
      "with --dir --sync: keep the keys that are not valid file names", NULL},
-    {"stdin0", CLI_BOOL, 0, AT(bulk.stdin0), NULL, NULL, NULL},
     {"sync", CLI_BOOL, 0, AT(sync), NULL,
      "also delete the keys below --prefix that the input lacks, and do not rewrite equal keys",
      NULL}};

@@ -33,7 +33,7 @@ def settles(m, most):
 
 
 def fill(m, keys):
-    m.ctl("import", "--stdin0", input="".join(f"{key}\0v\0" for key in keys))
+    m.ctl("import", "--null", input="".join(f"{key}\0v\0" for key in keys))
 
 
 def sorted_lists_leave_nothing(folder):
@@ -171,7 +171,7 @@ def old_entries_and_events_leave_memory(folder):
 def compressed_lists_share_one_budget(folder):
     m = start(folder, "--memory-limit=64MiB")
     values = noise(10 * MIB).hex()
-    m.ctl("import", "--stdin0", input="".join(f"k{n}\0{values[n << 16:(n + 1) << 16]}\0"
+    m.ctl("import", "--null", input="".join(f"k{n}\0{values[n << 16:(n + 1) << 16]}\0"
                                               for n in range(320)))
     m.stop()
     m.start()

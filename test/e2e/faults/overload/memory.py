@@ -33,7 +33,7 @@ def a_write_that_cannot_fit_is_refused(folder):
 
 def kept_values_count(folder):
     m = Cluster(folder, LIMIT, "--unsafe-no-fsync", size=1).start()[0]
-    m.ctl("import", "--stdin0", input="".join(f"{n}\0{'v' * MIB}\0" for n in range(20)))
+    m.ctl("import", "--null", input="".join(f"{n}\0{'v' * MIB}\0" for n in range(20)))
     puts = [op_put(str(n), "", (5, True)) for n in range(20)]
     with Raw(m.endpoint) as raw:
         expect(raw.txn(success=puts).status, EXCEEDED)
@@ -116,7 +116,7 @@ def tiny_puts_pass_a_flood(folder, size, *shape):
 def an_import_of_large_values_slows_down(folder):
     m = Cluster(folder, LIMIT, size=1).start()[0]
     value = noise(700000).hex()
-    m.ctl("import", "--stdin0", input="".join(f"{n}\0{value}\0" for n in range(60)))
+    m.ctl("import", "--null", input="".join(f"{n}\0{value}\0" for n in range(60)))
     expect(len(m.ctl("get", "", "--prefix", "--keys-only").split()), 60)
 
 
@@ -142,7 +142,7 @@ def with_a_large_index(folder, *flags):
     """Returns a member without a limit, whose key index takes more than 64 MiB."""
     m = Cluster(folder, "--memory-limit=auto", "--unsafe-no-fsync", *flags, size=1)[0]
     m.wrap = in_cgroup(folder, "max")
-    m.start().ctl("import", "--stdin0", "--batch=20",
+    m.start().ctl("import", "--null", "--batch=20",
                   input="".join(f"{n}{'k' * 20000}\0v\0" for n in range(3500)))
     return m
 
@@ -183,7 +183,7 @@ def a_compaction_ends_the_refusals(folder, announced):
 def a_large_deletion_needs_no_operator(folder, count, key_bytes, *flags):
     """The index fits the limit, but not together with the pages that LMDB keeps of the deletion."""
     m = Cluster(folder, "--unsafe-no-fsync", "--store-compression=none", *flags, size=1).start()[0]
-    m.ctl("import", "--stdin0", input="".join(f"{n:k<{key_bytes}}\0v\0" for n in range(count)))
+    m.ctl("import", "--null", input="".join(f"{n:k<{key_bytes}}\0v\0" for n in range(count)))
     m.stop()
     m.flags += (LIMIT,)
     expect(m.start().ctl("del", "", "--prefix"), f"{count}\n")
@@ -276,7 +276,7 @@ def nameless_bytes(member):
 
 def an_unread_list_is_not_copied_beyond_the_cgroups_limit(folder):
     m = Member(folder, wrap=in_cgroup(folder, 8 * MIB)).start()
-    m.ctl("import", "--stdin0", input="".join(f"k{n}\0{'v' * MIB}\0" for n in range(8)))
+    m.ctl("import", "--null", input="".join(f"k{n}\0{'v' * MIB}\0" for n in range(8)))
     with ask(m, "KV/Range", message((1, "k"), (2, "l"))) as link, Raw(m.endpoint) as raw:
         next(kind for kind, *_ in frames(link.makefile("rb")) if kind == DATA)
         raw.compact(raw.delete("k", "l").header[3])

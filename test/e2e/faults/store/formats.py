@@ -5,9 +5,8 @@ import json
 import os
 import random
 import shutil
-import subprocess
 
-from harness import BIN, Member, expect, expect_in, tree, until
+from harness import Member, expect, expect_in, tree, until
 from reformat import set_format
 from released import unpack
 from sample import (

@@ -99,10 +99,10 @@ def utf16_is_refused_everywhere(folder):
     pairs = {b"a": b"1", b"b": b"2", b"/lab/one": b"3"}
     m = filled(folder, pairs)
     for command, text in (
-        ("del --stdin0", "/lab/one"),
-        ("del --stdin0", "/lab/one\r\n"),
-        ("del --stdin0", "/lab/one\0"),
-        ("put --stdin0", "/lab/one\0v\0"),
+        ("del --null", "/lab/one"),
+        ("del --null", "/lab/one\r\n"),
+        ("del --null", "/lab/one\0"),
+        ("put --null", "/lab/one\0v\0"),
         ("del --lines", "a\n"),
         ("get --lines", "a\n"),
         ("put --escape", "a\tx\n"),
@@ -114,14 +114,14 @@ def utf16_is_refused_everywhere(folder):
         for encoding in ("utf-16", "utf-16-le", "utf-16-be"):
             fails(ctl(m, *command.split(), data=text.encode(encoding)), 3, "UTF-16")
     expect(stored(m), pairs)
-    expect(succeeds(ctl(m, "del", "--stdin0", data=b"a\0b\0c\0d\0e\0")), b"2\n")
+    expect(succeeds(ctl(m, "del", "--null", data=b"a\0b\0c\0d\0e\0")), b"2\n")
 
 
 def a_byte_order_mark_is_skipped(folder):
     m = Member(folder).start()
     mark = "\ufeff".encode()
     restores(m, mark + lines_of(PAIRS.items()).replace(b"\n", b"\r\n"), "import")
-    fails(ctl(m, "del", "--stdin0", data=mark + b"/a\0"), 3, "byte order mark")
+    fails(ctl(m, "del", "--null", data=mark + b"/a\0"), 3, "byte order mark")
     expect(succeeds(ctl(m, "del", "--jsonl", data=mark + b'{"key":"/a"}')), b"1\n")
     expect(succeeds(ctl(m, "txn", data=mark + b"\ndel /empty\n\n\n")), b"SUCCESS\n\n1\n")
     succeeds(ctl(m, "put", "raw", data=mark))
@@ -133,7 +133,7 @@ def keys_come_one_per_line(folder):
     keys = b"\xef\xbb\xbfa\r\n\r\nb c\nabsent\nd"
     expect(succeeds(ctl(m, "get", "--lines", data=keys)), b"a\n1\nb c\n2\nd\n3\n")
     fails(ctl(m, "get", "--lines", "--must-exist", data=keys), 6, "line 4: key not found")
-    fails(ctl(m, "del", "--stdin0", data=b"a\nd\n"), 3, "--lines")
+    fails(ctl(m, "del", "--null", data=b"a\nd\n"), 3, "--lines")
     fails(ctl(m, "del", "--lines", data=b"a\rd\r"), 3, "end with CR alone")
     fails(ctl(m, "del", "--lines", data=b"keep\0more\0"), 3, "--null")
     expect_in(b"line 1: white space", ctl(m, "del", "--lines", data=b"keep \n").stderr)

@@ -132,7 +132,7 @@ def an_exit_code_follows_the_servers_status(_):
 
 
 def del_names_only_its_own_flags(folder):
-    done = run("etcd-ctl", "del", "--stdin0", "--prefix")
+    done = run("etcd-ctl", "del", "--null", "--prefix")
     fails(done, 128, "del accepts only `--dry-run`, `--if-unchanged`, `--batch` and `--skip`")
 
 

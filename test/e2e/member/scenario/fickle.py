@@ -81,7 +81,7 @@ class World:
         self.secure, self.token = secure, ""
         self.cluster = (SecureCluster if secure else Cluster)(folder, *FLAGS).start()
         self.first = self.cluster[0]
-        self.first.ctl("import", "--stdin0", "--batch=1",
+        self.first.ctl("import", "--null", "--batch=1",
                        input="".join(f"k{i}\0{i:<100000}\0" for i in range(8)))
         self.proxy = self.new_proxy(folder)
         self.relay = process.gateway(folder, f"--endpoints={self.cluster.endpoints}")

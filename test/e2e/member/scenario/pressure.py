@@ -35,7 +35,7 @@ class Writer:
         for first in range(0, 10000000, 4000):
             if self.over.is_set():
                 return
-            done = self.m.ctl("import", "--stdin0", "--batch", "50", check=False, input=pairs(first, 4000))
+            done = self.m.ctl("import", "--null", "--batch", "50", check=False, input=pairs(first, 4000))
             if done.returncode != 0 and REFUSED not in done.stderr:
                 self.wrong.append(done)
 
@@ -116,7 +116,7 @@ def a_watch_that_stands_goes_on(folder):
 
 def without_a_limit_nothing_is_refused(folder):
     m = Member(folder).start()
-    m.ctl("import", "--stdin0", "--batch", "50", input=pairs(0, 15000))
+    m.ctl("import", "--null", "--batch", "50", input=pairs(0, 15000))
     seen = samples(m)
     expect((seen["etcd_server_memory_limit_bytes"], seen["etcd_server_memory_shedding"]), (0, 0))
     expect("memory" in m.log(), False, "a line about memory")

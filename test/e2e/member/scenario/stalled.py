@@ -30,7 +30,7 @@ def memory_mib(m):
 def filled(folder, count, value_bytes, *flags):
     """With keys below "k", and restarted, so that nothing of the filling is in memory."""
     m = Member(folder).start()
-    m.ctl("import", "--stdin0", "--batch", str(min(100, MIB // value_bytes)),
+    m.ctl("import", "--null", "--batch", str(min(100, MIB // value_bytes)),
           input="".join(f"k{i:07d}\0{'v' * value_bytes}\0" for i in range(count)))
     m.stop()
     return Member(folder, *flags).start()

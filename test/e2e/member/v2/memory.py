@@ -20,7 +20,7 @@ def filled(folder, count, value_bytes, *flags):
     member = Member(folder, "--enable-v2", program=f"{HELPERS}/etcd-server").start()
     rows = "".join(f"/_v2/keys/d//k{i:04}\0{'v' * value_bytes}\0" for i in range(count))
     Client(member).ok("PUT", "/d", dir=True)
-    member.ctl("import", "--stdin0", f"--batch={min(100, MIB // value_bytes)}", input=rows,
+    member.ctl("import", "--null", f"--batch={min(100, MIB // value_bytes)}", input=rows,
                programs=HELPERS)
     member.stop()
     return Member(folder, "--enable-v2", "--io-threads=1", *flags).start()

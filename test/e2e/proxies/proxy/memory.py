@@ -11,7 +11,7 @@ HELD = "etcd_grpc_proxy_held_bytes"
 
 def filled(folder, value_bytes, *flags):
     m, proxy, _, through = setup(folder, *flags)
-    m.ctl("import", "--stdin0", "--batch=1",
+    m.ctl("import", "--null", "--batch=1",
           input="".join(f"k{i:02}\0{chr(97 + i) * value_bytes}\0" for i in range(20)))
     return m, proxy, through
 
@@ -48,7 +48,7 @@ def a_response_beyond_the_limit_fails_alone(folder):
 def events_beyond_the_limit_cancel_their_watcher(folder):
     """The proxy can receive these 36 MB, but has no memory for a copy."""
     m, proxy, direct, _ = setup(folder, "--memory-limit=64MiB")
-    m.ctl("import", "--stdin0", "--batch=1",
+    m.ctl("import", "--null", "--batch=1",
           input="".join(f"k{i}\0{'v' * 1_000_000}\0" for i in range(36)))
     watch = Watch(proxy).create("k", end="l", prev_kv=True).create("k0")
     direct.delete("k", "l")

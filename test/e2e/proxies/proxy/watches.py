@@ -278,7 +278,7 @@ def a_quiet_watcher_that_falls_behind_needs_no_older_revision(folder):
     direct.compact(revision(direct.put("other")), physical=True)
 
     def pass_by(count):
-        m.ctl("import", "--stdin0", "--batch=1",
+        m.ctl("import", "--null", "--batch=1",
               input="".join(f"busy{i}\0{'v' * 1_000_000}\0" for i in range(count)))
         direct.put("quiet", str(count))
         expect(fast.values(1), [str(count)])
@@ -306,7 +306,7 @@ def clients_that_do_not_read_keep_no_other_out(folder):
     m, proxy, direct, through = setup(folder)
     start = revision(direct.put("a", "0")) + 10
     pairs = [(f"k{i}", 1_000_000) for i in range(9)] + [(f"ka{i}", 1_100_000) for i in range(2)]
-    m.ctl("import", "--stdin0", "--batch=1",
+    m.ctl("import", "--null", "--batch=1",
           input="".join(f"{key}\0{'v' * size}\0" for key, size in pairs))
     direct.delete("k0", "k:")
     for i in range(5):

@@ -357,8 +357,7 @@ def a_member_with_a_wal_dir_is_checked_and_set_aside(folder):
     refused(1, "has no WAL", *SET_ASIDE, "--data-dir", server.data)
     refused(1, "has no member, since it does not exist", *SET_ASIDE, f"{folder}/mistyped")
     refused(128, "one data directory", *SET_ASIDE, folder, "--data-dir", server.data, wal)
-    printed = [run(*command, "--data-dir", server.data, wal).stdout
-               for command in (SET_ASIDE, (*INSTALL, "--set-aside"))]
+    printed = [run(*SET_ASIDE, "--data-dir", server.data, wal).stdout for _ in range(2)]
     expect((printed[1], keys(server)), (printed[0], []))
     undo(printed[0])
     expect(keys(server), ["later", "saved"])
@@ -496,7 +495,7 @@ def volumes_and_owners_are_kept(folder):
         expect_in("member/wal/wal.replaced.1", run(*INSTALL, source, "--data-dir", data).stdout)
         owners = {path.lstat().st_uid for top in (data, wal) for path in Path(top).rglob("*")}
         expect((owners, keys(server)), ({1234}, ["saved"]))
-        run(*INSTALL, "--set-aside", "--data-dir", data)
+        run(*SET_ASIDE, "--data-dir", data)
         expect(keys(server), [])
 
 

@@ -5,9 +5,9 @@ setup_file() { start_member "$BATS_FILE_TMPDIR"; }
 teardown_file() { stop_member; }
 setup() { ctl del "" --prefix >/dev/null; }
 
-put0() { printf "$@" | ctl put --stdin0; }
+put0() { printf "$@" | ctl put --null; }
 
-@test "put --stdin0: any bytes, and the number of pairs on stdout" {
+@test "put --null: any bytes, and the number of pairs on stdout" {
     run put0 'a\0b\0c\nd\0e\n\xff\0empty\0\0'
     assert_success
     assert_output 3
@@ -15,11 +15,11 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_output 'a\0b\0c\nd\0e\n377\0empty\0\0'
 }
 
-@test "get -0 into put --stdin0, get -w jsonl into put --jsonl: the same store" {
+@test "get -0 into put --null, get -w jsonl into put --jsonl: the same store" {
     put0 'a\0b\0\xff\x01\0\xfe\n\0"<\0\\\t\0e\0\0'
     local before form
     before=$(ctl get "" --prefix -w jsonl | sed 's/,"create_.*//' | sha256sum)
-    for form in "-0 --stdin0" "-wjsonl --jsonl"; do
+    for form in "-0 --null" "-wjsonl --jsonl"; do
         ctl get "" --prefix ${form% *} >"$BATS_TEST_TMPDIR/all"
         ctl del "" --prefix
         ctl put ${form#* } <"$BATS_TEST_TMPDIR/all"
@@ -52,7 +52,7 @@ put0() { printf "$@" | ctl put --stdin0; }
 @test "put: of a key given twice the later one counts, in every batch" {
     for batch in 1 7 100; do
         seq 250 | awk '{ print "k" $1 % 5; print }' | tr '\n' '\0' |
-            ctl put --stdin0 --batch="$batch"
+            ctl put --null --batch="$batch"
         run ctl get k --prefix --print-value-only
         assert_output $'250\n246\n247\n248\n249'
     done
@@ -83,13 +83,13 @@ put0() { printf "$@" | ctl put --stdin0; }
 }
 
 @test "a batch above the server's limit is sent in smaller ones" {
-    seq 1000 | awk '{ print "b/" $1; print }' | tr '\n' '\0' | ctl put --stdin0 --batch=1000
+    seq 1000 | awk '{ print "b/" $1; print }' | tr '\n' '\0' | ctl put --null --batch=1000
     run ctl get b/ --prefix --count-only -w fields
     assert_line '"Count" : 1000'
 }
 
 @test "values of a MiB go alone" {
-    for i in 1 2 3; do printf 'big%d\0' $i; head -c 1000000 /dev/zero | tr '\0' x; printf '\0'; done | ctl put --stdin0
+    for i in 1 2 3; do printf 'big%d\0' $i; head -c 1000000 /dev/zero | tr '\0' x; printf '\0'; done | ctl put --null
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get big3 --raw | wc -c"
     assert_output 1000000
 }
@@ -105,9 +105,9 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_output --partial "Error: line 1: invalid JSON"
 }
 
-@test "del --stdin0 and --jsonl: what get printed goes; the number on stdout" {
+@test "del --null and --jsonl: what get printed goes; the number on stdout" {
     put0 'a\0001\0b\0002\0c\0003\0'
-    run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get a c --keys-only -0 | '$BIN/etcd-ctl' --endpoints=$ENDPOINT del --stdin0"
+    run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get a c --keys-only -0 | '$BIN/etcd-ctl' --endpoints=$ENDPOINT del --null"
     assert_output 2
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get '' --prefix -w jsonl | '$BIN/etcd-ctl' --endpoints=$ENDPOINT del --jsonl -w json"
     assert_output --regexp '^\{"deleted":1,"revision":[0-9]+\}$'
@@ -124,29 +124,29 @@ put0() { printf "$@" | ctl put --stdin0; }
 }
 
 @test "bulk: flags and arguments that do not go with it" {
-    run ctl put --stdin0 --jsonl </dev/null
+    run ctl put --null --jsonl </dev/null
     assert_failure 128
-    run ctl put --stdin0 key </dev/null
+    run ctl put --null key </dev/null
     assert_failure 128
     run ctl put --jsonl --prev-kv </dev/null
     assert_failure 128
-    run ctl del --stdin0 --prefix </dev/null
+    run ctl del --null --prefix </dev/null
     assert_failure 128
-    run ctl put --stdin0 --batch=0 </dev/null
+    run ctl put --null --batch=0 </dev/null
     assert_failure 128
-    run ctl put --stdin0 --skip=-1 </dev/null
+    run ctl put --null --skip=-1 </dev/null
     assert_failure 128
-    run ctl put --stdin0 --lease=xyz </dev/null
+    run ctl put --null --lease=xyz </dev/null
     assert_failure 128
-    run ctl put --stdin0 -w protobuf </dev/null
+    run ctl put --null -w protobuf </dev/null
     assert_failure 4
-    run ctl put --stdin0 </dev/null
+    run ctl put --null </dev/null
     assert_success
     assert_output 0
 }
 
 @test "bulk: without a server it fails at the first record, and names no position" {
-    run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms put --stdin0 < <(printf 'a\0b\0')
+    run --separate-stderr "$BIN/etcd-ctl" --endpoints=127.0.0.1:1 --command-timeout=100ms put --null < <(printf 'a\0b\0')
     assert_failure 1
     [[ $stderr != *"keys were written"* ]]
     assert_equal "${stderr_lines[-1]}" "Error: pair 1: context deadline exceeded"
@@ -215,7 +215,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     assert_output 2
     run bash -c "'$BIN/etcd-ctl' --endpoints=$ENDPOINT get '' --prefix --escape"
     assert_output $'p/a\t1\np/\\xff\t\\xfe'
-    run ctl import --stdin0 <"$BATS_TEST_TMPDIR/zeros"
+    run ctl import --null <"$BATS_TEST_TMPDIR/zeros"
     assert_output 3
     run ctl get p/a --raw
     assert_output 2
@@ -235,7 +235,7 @@ put0() { printf "$@" | ctl put --stdin0; }
     done
     assert_equal "$(ctl import - <lines) $(ctl import <(cat lines) </dev/null)" "1 1"
     assert_equal "$(ctl get '' --prefix --escape)" $'C\t3\na\t1\nb\t2'
-    for flag in -0 --null --stdin0; do
+    for flag in -0 --null; do
         assert_equal "$(ctl import $flag <zeros) $(ctl put $flag <zeros)" "1 1"
         assert_equal "$(printf 'b\0' | ctl del $flag)" 1
     done
@@ -314,7 +314,7 @@ put0() { printf "$@" | ctl put --stdin0; }
 }
 
 @test "a server that is not there is waited for once, not by each batch" {
-    run bash -c "printf 'k%d\\0v\\0' {1..100} | timeout 60 '$BIN/etcd-ctl' --endpoints=127.0.0.1:1 --command-timeout=1s put --stdin0 --batch=1"
+    run bash -c "printf 'k%d\\0v\\0' {1..100} | timeout 60 '$BIN/etcd-ctl' --endpoints=127.0.0.1:1 --command-timeout=1s put --null --batch=1"
     assert_failure 1
     assert_output --partial "pair 1: context deadline exceeded"
 }

@@ -3,7 +3,7 @@ load ../../../lib/helper
 
 setup_file() {
     start_member "$BATS_FILE_TMPDIR"
-    seq 3000 | awk '{ printf "k/%05d%c%0100d%c", $1, 0, $1, 0 }' | ctl put --stdin0
+    seq 3000 | awk '{ printf "k/%05d%c%0100d%c", $1, 0, $1, 0 }' | ctl put --null
     ctl get k/ --prefix >"$BATS_FILE_TMPDIR/all"
 }
 teardown_file() { stop_member; }

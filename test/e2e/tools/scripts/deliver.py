@@ -359,7 +359,7 @@ def systemd_reads_back_every_value(folder):
     marks = [chr(code) for code in range(1, 128)] + ["\\\n", "\r\n", "é\U0001f600\ufffd", "${A}%n"]
     values = {f"V{n}_{i}".encode(): form.format(mark).encode() for n, mark in enumerate(marks)
               for i, form in enumerate(("{0}", "a{0}b", "\\{0}", "{0}{0}\n#"))} | {b"EMPTY": b""}
-    subprocess.run([*export_command(m)[:-1], "import", "--stdin0"], capture_output=True, check=True,
+    subprocess.run([*export_command(m)[:-1], "import", "--null"], capture_output=True, check=True,
                    input=b"".join(b"p/%s\0%s\0" % pair for pair in values.items()))
     with open(path, "wb") as file:
         subprocess.run(export_command(m, "p/", "--env-format=systemd"), stdout=file, check=True)

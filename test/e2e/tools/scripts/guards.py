@@ -100,9 +100,9 @@ def sync_refuses_an_export_that_ended_early(folder):
                       *flags, input=output.decode(), check=False)
         expect((done.returncode, m.ctl("get", "p/", "--prefix", "--count-only")), (3, "900\n"))
     # With -0 a pair has 256 bytes, so that a full pipe would end with one.
-    m.ctl("import", "--stdin0", input="".join(f"p/{i:03}\0{'v' * 249}\0" for i in range(900)))
+    m.ctl("import", "--null", input="".join(f"p/{i:03}\0{'v' * 249}\0" for i in range(900)))
     export = ["etcd-ctl", f"--endpoints={m.endpoint}", f"--command-timeout={DEADLINE_S}s", "export"]
-    for writes, reads in (([], []), (["-0"], ["--stdin0"])):
+    for writes, reads in (([], []), (["-0"], ["--null"])):
         with subprocess.Popen(export + writes, stdout=subprocess.PIPE, bufsize=0) as child:
             first = child.stdout.read(1)
             child.kill()
@@ -117,7 +117,7 @@ def sync_refuses_an_export_that_ended_early(folder):
     m.ctl("snapshot", "save", f"{folder}/saved.db")
     for command in (export, ["etcd-utl", "export", f"{folder}/saved.db"]):
         failed = subprocess.run([*command, "-0"], capture_output=True, check=False)
-        expect_refusal(failed.stdout, "--stdin0")
+        expect_refusal(failed.stdout, "--null")
 
 
 def a_get_that_ends_early_cuts_no_key_or_value(folder):

@@ -40,7 +40,7 @@ def prompt_meets_input(folder, column):
     job.words = ["get"] if column == "get" else [word for word in job.words if word != "--jsonl"]
     inputs = {} if column == "get" else {"--jsonl": job.input.read_text(),
                                          "--escape": "d/same\tnew\nd/extra\tnew\n",
-                                         "--stdin0": "d/same\0new\n\0d/extra\0new\0"}
+                                         "--null": "d/same\0new\n\0d/extra\0new\0"}
     if column in ("del", "get"):
         inputs["--lines"] = "d/same\nd/extra\n"
         expect(ends_at(STORED, job, PROMPTS, "--lines", input="secret\nd/none\n").returncode, 0)

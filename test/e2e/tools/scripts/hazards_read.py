@@ -60,7 +60,7 @@ def read_and_fail(folder, column, *flags, **options):
             return on_response(data) if len(passes) > 1 else data
         relay.on_response = count_passes
     done = ctl(relay.endpoint, *READERS[column], *flags, **options)
-    form = ["--env"] if column == "env" else [{"-0": "--stdin0"}.get(flag, flag) for flag in flags]
+    form = ["--env"] if column == "env" else flags
     taken = ctl(m.endpoint, "import", "--sync", "--prefix=p/", "--allow-empty", *form,
                 input=done.stdout)
     expect((taken.returncode, m.ctl("get", "p/", "--prefix", "--count-only")), (3, "100\n"))

@@ -9,10 +9,9 @@ load helper
     assert_line --partial 'key "/env=prod/k": no --prefix-map matches'
     run -128 etcd-ctl import --prefix-map /env=prod/=/env=test/ <input
     assert_line --partial 'has more than one ='
-    run -3 etcd-ctl import --prefix-map prod/=test/ --refuse-unmapped <input
-    run -128 etcd-ctl import --prefix-map prod/=test/ --refuse-unmapped --keep-unmapped <input
+    run -3 etcd-ctl import --prefix-map prod/=test/ <input
     run -128 etcd-ctl import --keep-unmapped <input
-    run -0 etcd-ctl import --prefix-map '/env\=prod/=/env\=test/' --refuse-unmapped <input
+    run -0 etcd-ctl import --prefix-map '/env\=prod/=/env\=test/' <input
     assert_output 1
     assert_equal "$(pairs /env)" /env=test/k=v
     run -0 etcd-ctl import --dry-run --prefix-map 'a\=b' <<<'{"key":"a\\k","value":""}'

@@ -41,25 +41,10 @@ def every_command_takes_every_spelling(_folder):
         if any(name == "--null" or letter == "-0" for letter, name, _ in own):
             formats += ["--null", "-0"]
         if any(name == "--jsonl" for _, name, _ in own):  # it reads records
-            formats += ["--null", "--stdin0", "--escape", "--base64"]
+            formats += ["--null", "--escape", "--base64"]
         accepts(words, [*formats, *(f"{name}={text}" for name in names for text in DURATIONS)])
     expect({"--ttl", "--wait-timeout", "--command-timeout", "--keep-for"} - timed, set())
 
 
-def old_names_are_accepted_but_not_taught(_folder):
-    for tool, command, name in (("etcd-ctl", "import", "--stdin0"), ("etcd-ctl", "put", "--stdin0"),
-                                ("etcd-ctl", "del", "--stdin0"),
-                                ("etcd-ctl", "import", "--refuse-unmapped"),
-                                ("etcd-utl", "snapshot install", "--set-aside")):
-        program, words = f"{BIN}/{tool}", command.split()
-        accepts([program, *words], [name])
-        for arguments in ([*words, "--help"], ["__manual"], ["__complete", *words, "--"]):
-            printed = subprocess.check_output([program, *arguments], text=True)
-            expect(("--help" in printed or "--dry-run" in printed, name in printed), (True, False),
-                   arguments)
-
-
 def add(tap):
-    tap.case("vocabulary: old names are accepted but not taught",
-             old_names_are_accepted_but_not_taught)
     tap.case("vocabulary: every command takes every spelling", every_command_takes_every_spelling)
