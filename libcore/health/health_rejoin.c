@@ -100,7 +100,7 @@ int health_rejoin_question_decode(struct bytes wire, struct arena *arena,
     struct member who;
     int rc = pb_unpack_flat(wire, &m.base);
     if (rc == 0) rc = read_member(bytes_of(m.who.data, m.who.len), arena, &who);
-    if (rc != 0) return rc == E_NOMEM ? rc : E_PROTO;
+    if (rc != 0 || m.nonce == 0) return rc == E_NOMEM ? rc : E_PROTO;
     *out = (struct health_rejoin_question){.who = who,
                                            .ticket = {m.ticket_id, m.ticket_voter},
                                            .ran_id = m.ran_id,

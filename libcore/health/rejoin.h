@@ -73,7 +73,7 @@ struct health_rejoin_question {
      * lineage has no branch yet gives its origin as `lineage`. */
     uint64_t cluster_id, lineage;
     bool lost;      /* as HEALTH_REJOIN_LOST */
-    uint64_t nonce; /* random for each lobby; 0 from earlier releases */
+    uint64_t nonce; /* random for each lobby, and never 0 */
     /* Not on the wire, and true after decoding. The receiver clears it once the process behind the
      * listed peer URLs has returned `nonce`. Until then, ELSEWHERE replaces every step. */
     bool unconfirmed;

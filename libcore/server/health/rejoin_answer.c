@@ -1,8 +1,7 @@
 /* A running member's answers to the questions of a member in the lobby (health/rejoin.h).
  *
  * Before the leader acts for a requester, it dials the peer URLs that the cluster lists. The lobby
- * behind them must return the nonce of the question. A lobby of release 0.7.0 or older has no
- * nonce, and sends none in either place. */
+ * behind them must return the nonce of the question. */
 #include "base/text.h"
 #include "node/node_health.h"
 #include "server/role.h"

@@ -305,7 +305,7 @@ static int decode_with_url(const char *text, struct health_rejoin_question *out,
     return rc;
 }
 
-static void a_question_keeps_its_fields_and_needs_valid_urls(void **state)
+static void a_question_keeps_its_fields_and_needs_valid_urls_and_a_nonce(void **state)
 {
     struct health_rejoin_question q;
     struct arena arena;
@@ -318,6 +318,8 @@ static void a_question_keeps_its_fields_and_needs_valid_urls(void **state)
     assert_true(q.nonce == 5 && q.unconfirmed);
     assert_true(bytes_eq(q.who.name, question.who.name) && bytes_eq(q.who.peer_urls[0], url));
     assert_int_equal(decode_with_url("a:1", &q, &arena), E_PROTO);
+    question.nonce = 0;
+    assert_int_equal(decode_with_url("http://a:1", &q, &arena), E_PROTO);
     assert_int_equal(health_rejoin_question_decode(BYTES_EMPTY, &arena, &q), E_PROTO);
     arena_deinit(&arena);
 }
@@ -355,7 +357,7 @@ int main(void)
         CASE(a_new_leader_adds_only_the_holder_of_the_ticket),
         CASE(the_pause_doubles_and_outlasts_the_leader),
         CASE(a_second_empty_voter_waits_for_late_volumes),
-        CASE(a_question_keeps_its_fields_and_needs_valid_urls),
+        CASE(a_question_keeps_its_fields_and_needs_valid_urls_and_a_nonce),
         CASE(an_answer_keeps_its_fields_and_needs_an_id_to_act_on)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
