@@ -3,7 +3,8 @@ from lib.figures import number, verdict
 from lib.shape import Shape
 
 COLUMNS = {"cpu_ms": "CPU, ms", "memory_mib": "peak memory, MiB", "sent_mb": "sent, MB",
-           "reads": "device reads", "writes": "device writes", "growth": "CPU at 10 n"}
+           "time_ms": "time, ms", "reads": "device reads", "writes": "device writes",
+           "growth": "CPU at 10 n"}
 GROWTH_MAX = 13
 # On an aged, uncached store: operation, figure, the greatest ratio.
 UNCACHED = (("start", "reads", 1), ("backup", "reads", 1.5), ("put", "writes", 2),

@@ -217,8 +217,10 @@ class Site:
             drop_store(member)
         watches = [MemoryWatch(pid) for pid in self.pids()]
         self.received, requests, cpu = 0, device_requests(self.folder), self.cpu()
+        began = time.monotonic()
         try:
             yield
+            self.figures["time_ms"] = (time.monotonic() - began) * 1e3
             if self.changed:
                 self.settle()
         finally:

@@ -263,6 +263,16 @@ def watch_history(site, shape, everything, *fields):
             site.finish(watch(site, [(*keys, start, *fields)] * count, events * count))
 
 
+@operation({"watch-streams": (), "watch-streams-prev": (WATCH_PREV_KV,),
+            "watch-streams-fragments": ((8, True),)}, writes=True)
+def watch_streams(site, shape, *fields):
+    """Each stream has a watcher of all keys, and all catch up at once on the same history."""
+    events = min(shape.keys, shape.scaled(2 * READ_MB * 1000_000 // shape.size // shape.width))
+    start = history(site, picks(shape, events))
+    with site.measured():
+        site.finish(watch(site, [(*ALL, start, *fields)] * shape.width, events * shape.width))
+
+
 @operation("watch-history-deletions", writes=True)
 def watch_history_deletions(site, shape):
     start = history(site, range(shape.keys))
