@@ -9,8 +9,6 @@
  *   free    u64 page[count], rising; count 0xFFFF: the first is the true count
  *   meta    pages 0 and 1: u32 magic, u32 version, u32 page size, u32 flags, u64 root page, u64 sequence, u64 free list,
  *           u64 page count, u64 transaction, u64 FNV-1a of the 56 bytes before
- *   list    ours, optional, at byte 128 of page 0: u64 mark; for each table u64 the page after its
- *           last, u64 rows; u32 CRC-32C of the page up to there
  */
 #ifndef BBOLT_BBOLT_INT_H
 #define BBOLT_BBOLT_INT_H
@@ -25,11 +23,6 @@ enum {
     BBOLT_META_BYTES = 64,   /* behind the head */
     BBOLT_SUM_AT = 56,       /* of the checksum, in those */
 
-    BBOLT_CONTENTS_AT = 128,
-    BBOLT_CONTENTS_LIST_AT = BBOLT_CONTENTS_AT + 8,
-    BBOLT_CONTENTS_ENTRY_BYTES = 16,
-    BBOLT_CONTENTS_SUM_AT = BBOLT_CONTENTS_LIST_AT + TABLE_COUNT * BBOLT_CONTENTS_ENTRY_BYTES,
-
     BBOLT_PAGE_BRANCH = 1,
     BBOLT_PAGE_LEAF = 2,
     BBOLT_PAGE_META = 4,
@@ -43,8 +36,7 @@ enum {
     BBOLT_RUN_BYTES_MAX = 256 * 1024 * 1024
 };
 
-#define BBOLT_MAGIC         0xED0CDAEDu
-#define BBOLT_CONTENTS_MARK UINT64_C(0x312f632d64637465) /* "etcd-c/1" */
+#define BBOLT_MAGIC 0xED0CDAEDu
 
 struct bbolt {
     const struct alloc *alloc;
@@ -58,7 +50,6 @@ struct bbolt {
 };
 
 uint64_t bbolt__checksum(const uint8_t *meta); /* over its first BBOLT_SUM_AT bytes */
-uint32_t bbolt__contents_sum(const uint8_t *page);
 
 /* --- bbolt_page.c: one page by itself ------------------------------------------------------------- */
 

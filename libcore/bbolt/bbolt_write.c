@@ -55,7 +55,6 @@ struct bbolt_writer {
     uint64_t txn_id;
     bool emitting; /* the second run */
     bool planned;
-    bool lists_contents;
     enum stage stage;
     size_t bucket; /* at hand */
     bool begun;    /* the source is in it */
@@ -374,17 +373,6 @@ static int plan_root(struct bbolt_writer *w, struct errmsg *em)
 
 /* --- the second run -------------------------------------------------------------------------------- */
 
-static void put_contents(const struct bbolt_writer *w, uint8_t *page)
-{
-    endian_store_le64(page + BBOLT_CONTENTS_AT, BBOLT_CONTENTS_MARK);
-    for (size_t t = 0; t < TABLE_COUNT; t++) {
-        uint8_t *entry = page + BBOLT_CONTENTS_LIST_AT + t * BBOLT_CONTENTS_ENTRY_BYTES;
-        endian_store_le64(entry, w->plan[t].next_page);
-        endian_store_le64(entry + 8, w->plan[t].rows);
-    }
-    endian_store_le32(page + BBOLT_CONTENTS_SUM_AT, bbolt__contents_sum(page));
-}
-
 static int emit_meta(struct bbolt_writer *w)
 {
     for (unsigned i = 0; i < 2; i++) {
@@ -405,7 +393,6 @@ static int emit_meta(struct bbolt_writer *w)
         memset(w->out.data + w->out.len, 0, end - w->out.len);
         w->out.len = end;
     }
-    if (w->lists_contents) put_contents(w, w->out.data);
     return 0;
 }
 
@@ -538,13 +525,6 @@ void bbolt_writer_free(struct bbolt_writer *w)
     buf_deinit(&w->out);
     alloc_free(w->alloc, w->plan, (w->source->bucket_count + 1) * sizeof *w->plan);
     alloc_free(w->alloc, w, sizeof *w);
-}
-
-void bbolt_writer_list_contents(struct bbolt_writer *w)
-{
-    ASSERT(w->stage == STAGE_META);
-    ASSERT(w->source->bucket_count == TABLE_COUNT);
-    w->lists_contents = true;
 }
 
 static int end_plan(struct bbolt_writer *w, struct errmsg *em)

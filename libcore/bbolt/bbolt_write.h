@@ -82,10 +82,6 @@ struct bbolt_writer;
 int bbolt_writer_new(const struct bbolt_writer_opts *o, struct bbolt_writer **out);
 void bbolt_writer_free(struct bbolt_writer *w); /* NULL is allowed */
 
-/* Makes the first page list the contents, for bbolt/bbolt_stream.h; other readers ignore the list.
- * Call it before the first read. The source must have the buckets of a `struct bbolt_tables`. */
-void bbolt_writer_list_contents(struct bbolt_writer *w);
-
 /* Plans on over at most `rows_max` rows. 1 while there is more, 0 at the end. Errors: of the source; E_CORRUPT its keys do
  * not rise, or are empty; E_TOOBIG one is too long; E_NOMEM. */
 int bbolt_writer_plan(struct bbolt_writer *w, size_t rows_max, struct errmsg *em);

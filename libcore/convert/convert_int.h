@@ -13,10 +13,6 @@ int convert__sync_folder(const struct disk *disk, const char *path, struct errms
 int convert__replace_by_bbolt(const struct convert_opts *o, const char *path, const char *temp,
                               struct convert_result *result, struct errmsg *em);
 
-/* Returns how hard to compress a source whose rows take `source_bytes` uncompressed. It may come
- * from a dense store, and must fit the same quota. If that is not known, the default is assumed. */
-enum backend_effort convert__effort(const struct convert_opts *o, uint64_t source_bytes);
-
 /* Returns a copy of `s` with the overlay and the compression of its options, and with its owner. */
 struct convert_copy convert__copy_of(struct convert_source *s, bool to_bbolt);
 

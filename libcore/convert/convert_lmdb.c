@@ -90,10 +90,18 @@ static int reach(struct pusher *p, enum table t, struct bytes key)
     return rc < 0 ? rc : !hidden;
 }
 
+/* Returns how hard to compress a source whose rows take `source_bytes` uncompressed. It may come
+ * from a dense store, and must fit the same quota. If that is not known, the default is assumed. */
+static enum backend_effort effort_for(const struct convert_opts *o, uint64_t source_bytes)
+{
+    if (o->dense_bytes != 0) return source_bytes > o->dense_bytes ? BACKEND_DENSE : BACKEND_FAST;
+    return source_bytes > APPLY_QUOTA_BYTES_DEFAULT / 2 ? BACKEND_DENSE : BACKEND_TIGHT;
+}
+
 /* Ends a tentative attempt if a store of `bytes` would need dense compression. */
 static int check_size(struct pusher *p, uint64_t bytes)
 {
-    p->outgrown = p->tentative && convert__effort(p->c->from->o, bytes) == BACKEND_DENSE;
+    p->outgrown = p->tentative && effort_for(p->c->from->o, bytes) == BACKEND_DENSE;
     return p->outgrown ? E_CANCELED : 0;
 }
 
@@ -136,12 +144,6 @@ static int push_rest(struct pusher *p)
         if ((p->begun & 1U << t) == 0) rc = begin_table(p, (enum table)t);
     }
     return rc == 0 ? end_table(p) : rc;
-}
-
-enum backend_effort convert__effort(const struct convert_opts *o, uint64_t source_bytes)
-{
-    if (o->dense_bytes != 0) return source_bytes > o->dense_bytes ? BACKEND_DENSE : BACKEND_FAST;
-    return source_bytes > APPLY_QUOTA_BYTES_DEFAULT / 2 ? BACKEND_DENSE : BACKEND_TIGHT;
 }
 
 /* Makes the builder. Unless it `keeps_rows`, a packer compresses for it on several cores. */
@@ -215,7 +217,7 @@ int convert__fill_lmdb(const struct convert_copy *c, struct disk_file *file,
                        .result = result,
                        .em = &why->target,
                        .source_em = &why->source,
-                       .effort = c->densely ? BACKEND_DENSE : convert__effort(from->o, bytes)};
+                       .effort = c->densely ? BACKEND_DENSE : effort_for(from->o, bytes)};
     struct pusher first = p;
     first.tentative = p.effort == BACKEND_DENSE && !c->densely && from->bbolt != NULL &&
                       row_effort_matters(encoding);

@@ -1,9 +1,8 @@
-/* A bbolt file or a row stream that is arriving becomes a store (convert/convert_stream.h). */
+/* A row stream that is arriving becomes a store (convert/convert_stream.h). */
 #include "convert/convert_stream.h"
 
 #include "backend/build.h"
 #include "base/err.h"
-#include "convert/convert_int.h"
 #include "convert/ring.h"
 #include "wal/wal_fs.h"
 
@@ -11,36 +10,10 @@ enum { FILE_MODE = 0600 };
 
 struct target {
     struct backend_build *build;
-    const struct bbolt_stream *stream; /* of a bbolt file */
-    struct convert__ring *verifier;    /* of a row stream */
+    struct convert__ring *verifier;
     const struct convert_opts *o;
     struct errmsg why;
 };
-
-static int put_row(void *arg, enum table t, struct bytes key, struct bytes value)
-{
-    struct target *target = arg;
-    backend_build_set_effort(target->build,
-                             convert__effort(target->o, bbolt_stream_total_bytes(target->stream)));
-    return backend_build_put(target->build, t, key, value, &target->why);
-}
-
-static int fill_from_bbolt(struct target *target, convert_piece_fn next)
-{
-    const struct convert_opts *o = target->o;
-    struct bbolt_stream *stream = NULL;
-    struct bytes piece;
-    int rc = bbolt_stream_new(o->alloc, &stream, put_row, target);
-    target->stream = stream;
-    while (rc == 0) {
-        rc = next(o->arg, bbolt_stream_held_bytes(stream), &piece);
-        if (rc < 0 || piece.len == 0) break;
-        rc = bbolt_stream_put(stream, piece, &target->why);
-    }
-    if (rc == 0) rc = bbolt_stream_end(stream, &target->why);
-    bbolt_stream_free(stream);
-    return rc;
-}
 
 static int put_stored_row(void *arg, enum table t, const struct row *row,
                           const struct row_head *head)
@@ -79,8 +52,8 @@ static int fill_from_rows(struct target *target, convert_piece_fn next)
     return rc;
 }
 
-static int build_file(const struct convert_opts *o, const char *to, struct errmsg *em,
-                      convert_piece_fn next, int (*fill)(struct target *, convert_piece_fn))
+int convert_rows_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
+                         convert_piece_fn next)
 {
     const unsigned flags = DISK_WRITE | DISK_CREATE | DISK_EXCLUSIVE | DISK_STREAM |
                            (o->paced ? DISK_PACED : 0);
@@ -88,27 +61,13 @@ static int build_file(const struct convert_opts *o, const char *to, struct errms
     struct target target = {.o = o};
     int rc = o->disk->open(o->disk->arg, to, flags, FILE_MODE, &file);
     if (rc < 0) return wal_fs_fail(em, rc, "create", to);
-    const struct backend_encoding encoding = {BACKEND_FORMAT_MAX, o->compression};
+    const struct backend_encoding encoding = {BACKEND_FORMAT_MAX, BACKEND_COMPRESSION_NONE};
     rc = backend_build_new(o->alloc, o->disk, file, encoding, &target.build);
-    if (rc == 0) rc = fill(&target, next);
+    if (rc == 0) rc = fill_from_rows(&target, next);
     if (rc == 0) rc = backend_build_end(target.build, &target.why);
     backend_build_free(target.build);
     o->disk->close(o->disk->arg, file);
     if (rc < 0)
         errmsg_set(em, "%s: %s", to, target.why.text[0] != '\0' ? target.why.text : err_text(rc));
     return rc;
-}
-
-int convert_stream_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
-                           convert_piece_fn next)
-{
-    return build_file(o, to, em, next, fill_from_bbolt);
-}
-
-int convert_rows_to_lmdb(const struct convert_opts *o, const char *to, struct errmsg *em,
-                         convert_piece_fn next)
-{
-    struct convert_opts as_they_are = *o;
-    as_they_are.compression = BACKEND_COMPRESSION_NONE;
-    return build_file(&as_they_are, to, em, next, fill_from_rows);
 }

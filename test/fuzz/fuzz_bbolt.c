@@ -1,6 +1,5 @@
 /* The reader of bbolt files on any bytes: whatever the file, there is an answer; and what the walk lets pass is read the same by
  * cursors, with long spans and short ones, and the same again after it was written anew.
- * The reader of streams gives the same answer however the file is cut.
  *
  * First byte: bit 0: the rest is a file as it is; else it is a list of patches (page, offset u16, length, bytes) to a
  * sound file, so that the fuzzer reaches what lies behind the first checks. Bit 1: the checksums of the meta
@@ -15,7 +14,6 @@
 #include "base/endian.h"
 #include "base/err.h"
 #include "bbolt/bbolt_int.h"
-#include "bbolt/bbolt_stream.h"
 #include "bbolt/bbolt_write.h"
 #include "os/heap.h"
 
@@ -82,7 +80,6 @@ static int write_image(const struct bbolt_source *source, struct image *out)
     struct bbolt_writer *w = NULL;
     int rc = bbolt_writer_new(&o, &w);
     ASSERT(rc == 0);
-    bbolt_writer_list_contents(w);
     do
         rc = bbolt_writer_plan(w, 1000, NULL);
     while (rc == 1);
@@ -128,7 +125,6 @@ static void seal(void)
     for (size_t at = BBOLT_HEAD_BYTES; at < 2 * PAGE && at + BBOLT_META_BYTES <= now.bytes;
          at += PAGE)
         endian_store_le64(now.data + at + BBOLT_SUM_AT, bbolt__checksum(now.data + at));
-    endian_store_le32(now.data + BBOLT_CONTENTS_SUM_AT, bbolt__contents_sum(now.data));
 }
 
 #ifdef PLANT_OVERFLOW
@@ -228,38 +224,6 @@ static struct bbolt *open_image(struct image *im, bool short_spans)
     return rc == 0 ? b : NULL;
 }
 
-static int see_streamed(void *arg, enum table t, struct bytes key, struct bytes value)
-{
-    add(arg, t, key, value);
-    return 0;
-}
-
-static int stream(const struct image *im, size_t piece_bytes, struct digest *d)
-{
-    struct bbolt_stream *s = NULL;
-    memset(d, 0, sizeof *d);
-    int rc = bbolt_stream_new(&os_heap, &s, see_streamed, d);
-    for (size_t at = 0; at < im->bytes && rc == 0; at += piece_bytes) {
-        size_t n = im->bytes - at < piece_bytes ? im->bytes - at : piece_bytes;
-        uint8_t *piece = memcpy(malloc(n), im->data + at, n); /* so that its end is guarded */
-        rc = bbolt_stream_put(s, bytes_of(piece, n), NULL);
-        free(piece);
-    }
-    if (rc == 0) rc = bbolt_stream_end(s, NULL);
-    bbolt_stream_free(s);
-    ASSERT(rc == 0 || rc == E_CORRUPT);
-    return rc;
-}
-
-static void stream_twice(size_t piece_bytes)
-{
-    struct digest whole, cut;
-    int whole_rc = stream(&now, FILE_BYTES_MAX, &whole);
-    int rc = stream(&now, piece_bytes, &cut);
-    ASSERT(rc == whole_rc);
-    ASSERT(memcmp(cut.crc, whole.crc, sizeof cut.crc) == 0);
-}
-
 /* A sound file written anew has the same rows. */
 static void write_again(struct bbolt *b, const struct digest *want)
 {
@@ -281,9 +245,6 @@ static void write_again(struct bbolt *b, const struct digest *want)
     ASSERT(rc == 0);
     ASSERT(memcmp(seen.crc, want->crc, sizeof seen.crc) == 0);
     bbolt_close(copy);
-    rc = stream(&again, PAGE, &seen);
-    ASSERT(rc == 0);
-    ASSERT(memcmp(seen.crc, want->crc, sizeof seen.crc) == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len);
@@ -300,7 +261,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len)
     }
     if ((data[0] & SEAL) != 0) seal();
     planted();
-    stream_twice(7 + 37 * (size_t)(data[0] >> 2));
     for (int short_spans = 0; short_spans < 2; short_spans++) {
         struct digest walked, seen;
         struct bbolt *b = open_image(&now, short_spans != 0);

@@ -2,8 +2,8 @@
  * fail is done before raft sees the message. The raft actor owns the transfer, and lends it to the
  * job thread.
  *
- * A row stream, or a bbolt file that lists its contents as ours do, becomes the store while it
- * arrives. Any other body is saved first, since its pages come in no order. */
+ * A row stream becomes the store while it arrives. A bbolt file is saved first, since its pages
+ * come in no order. */
 #include "base/err.h"
 #include "convert/convert_stream.h"
 #include "os/disk.h"
@@ -53,7 +53,7 @@ static int read_piece(struct receiver *r, struct bytes *piece)
 static int read_head(struct receiver *r)
 {
     int rc = 0;
-    while (rc == 0 && r->head.len < BBOLT_STREAM_HEAD_BYTES && !atomic_load(&r->arrival.whole)) {
+    while (rc == 0 && r->head.len < ROW_STREAM_HEAD_BYTES && !atomic_load(&r->arrival.whole)) {
         struct bytes piece;
         rc = read_piece(r, &piece);
         if (rc == 0) rc = buf_put_bytes(&r->head, piece);
@@ -80,7 +80,7 @@ static int on_converted(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     return atomic_load(&r->aborted) != NULL ? E_CANCELED : 0;
 }
 
-/* Our leaders derive the ConfState from the store, so only a saved body can disagree with it. */
+/* Our leaders derive the ConfState from the store, so only upstream's can disagree with it. */
 static int convert_saved(struct receiver *r, const struct convert_opts *o)
 {
     const struct storage_incoming *files = &r->s->install.files;
@@ -136,13 +136,10 @@ static int build_store(struct receiver *r)
                                    .dense_bytes = server__dense_bytes(s)};
     struct storage_incoming *files = &s->install.files;
     const bool rows = row_stream_begins(buf_bytes(&r->head));
-    const bool streams = rows || bbolt_lists_contents(buf_bytes(&r->head));
-    int rc = rows      ? convert_rows(r, o)
-             : streams ? convert_stream_to_lmdb(&o, files->store, &r->em, next_piece)
-                       : storage_incoming_save(files, next_piece, r, &r->em);
+    const int rc = rows ? convert_rows(r, o) : storage_incoming_save(files, next_piece, r, &r->em);
     if (rc < 0) return rc;
     histogram_add(&s->counts.snap_db_fsync, &HISTOGRAM_1MS_14, now_ns(s) - r->written_ns);
-    return streams ? 0 : convert_saved(r, &o);
+    return rows ? 0 : convert_saved(r, &o);
 }
 
 static int load_store(struct receiver *r)

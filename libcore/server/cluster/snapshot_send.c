@@ -105,7 +105,6 @@ static int prepare(struct sender *x)
         errmsg_set(&x->em, "this member has stepped aside; run `etcd-ctl doctor` for it");
     if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
     if (rc < 0) return rc;
-    bbolt_writer_list_contents(x->image.writer);
     rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, &x->message, &x->em);
     if (rc == 0 && as_rows)
         return row_stream_writer_new(s->alloc, x->image.read, server__row_settings(s), &x->rows,

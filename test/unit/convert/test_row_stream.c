@@ -375,6 +375,22 @@ static void a_head_of_another_format_does_not_suit(void **state)
     }
 }
 
+static void each_failed_write_is_an_error(void **state)
+{
+    const unsigned kinds = 1U << SIMDISK_WRITE | 1U << SIMDISK_SYNC;
+    struct transfer t;
+    unsigned step = 0;
+    int rc = 0;
+    begin(&t, FEW);
+    do {
+        simdisk_set_fault(t.w.disk, (struct simdisk_fault){++step, E_IO, .kinds = kinds});
+        rc = receive(&t);
+    } while (rc == E_IO);
+    assert_int_equal(rc, 0);
+    assert_int_equal(step, 5); /* the pages and the meta pages, each with a sync */
+    end(&t);
+}
+
 static void one_run(struct test_heap *heap, void *arg)
 {
     struct transfer *t = arg;
@@ -407,6 +423,7 @@ int main(void)
         cmocka_unit_test(only_format_3_is_sent),
         cmocka_unit_test(only_equal_settings_and_no_smaller_quota_suit),
         cmocka_unit_test(a_head_of_another_format_does_not_suit),
+        cmocka_unit_test(each_failed_write_is_an_error),
         cmocka_unit_test(each_failed_allocation_is_an_error),
     };
     return cmocka_run_group_tests_name("convert_row_stream", tests, NULL, NULL);

@@ -51,23 +51,22 @@ def while_serving(folder):
     cluster.expect_equal_hashes()
 
 
-def files_of_a_transfer(folder, listed):
+def files_of_a_transfer(folder, as_rows):
     """Freeing a file at once would stall the syncs of the WAL."""
     if subprocess.run(["strace", "-o", os.devnull, "true"], check=False).returncode != 0:
         raise Skip("strace may not trace")
-    cluster = Cluster(folder, *EARLY_SNAPSHOTS, proxied=not listed).start()
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS).start()
     calls = pathlib.Path(folder, "calls")
     behind = cluster.others(cluster.leader())[0]
-    if not listed:  # as from upstream
+    if not as_rows:
         behind.flags += ("--store-compression=none",)
-        cluster.network.replacements[behind] = (b"etcd-c/1", bytes(8))
     behind.kill()
     outrun(cluster.others(behind))
     behind.wrap = ("strace", "-Dfy", "-e", "trace=ftruncate,fdatasync", "-o", str(calls))
     behind.start()
-    freed = "/db" if listed else "/db.tmp.incoming"
+    freed = "/db" if as_rows else "/db.tmp.incoming"
     until(lambda: re.search(rf"{freed}\W+deleted\W+0\b", calls.read_text()), "an empty file")
-    expect("db.tmp.incoming" in calls.read_text(), not listed)
+    expect("db.tmp.incoming" in calls.read_text(), not as_rows)
     cluster.expect_equal_hashes()
 
 
@@ -133,7 +132,7 @@ def register(tap):
     tap.case("catch-up: by a snapshot, while serving reads and a watch", while_serving)
     tap.case("catch-up: the store is written once, and the old one freed in steps",
              files_of_a_transfer, True)
-    tap.case("catch-up: a body without a list of contents is saved, and freed in steps",
+    tap.case("catch-up: a bbolt file is saved, and freed in steps",
              files_of_a_transfer, False)
     tap.case("catch-up: a member that joins a restored cluster gets a snapshot", after_a_restore)
     for failpoint in FAILPOINTS:
