@@ -26,10 +26,11 @@ struct api {
 };
 
 struct object {
-    const char *group, *kind, *suffix; /* its name is the StatefulSet's with `suffix` */
+    const char *group, *kind;
+    const char *prefix, *suffix; /* its name is the StatefulSet's between these */
 };
 
-static const struct object STATEFULSET = {"apis/apps", "statefulsets", ""};
+static const struct object STATEFULSET = {"apis/apps", "statefulsets", "", ""};
 
 static struct buf new_buf(const struct api *a)
 {
@@ -42,15 +43,16 @@ static int put_request(const struct api *a, const char *method, struct object o,
                        struct buf *out)
 {
     const bool creates = strcmp(method, "POST") == 0;
+    const char *type = strcmp(method, "PATCH") == 0 ? "merge-patch+json" : "json";
     char head[POD_TEXT_BYTES_MAX];
-    const int len = snprintf(head, sizeof head,
-                             "%s /%s/v1/namespaces/%.*s/%s%s%s%s HTTP/1.0\r\n"
-                             "Authorization: Bearer %.*s\r\nContent-Type: application/json\r\n"
-                             "Content-Length: %zu\r\n\r\n",
-                             method, o.group, (int)a->namespace.len,
-                             (const char *)a->namespace.data, o.kind, creates ? "" : "/",
-                             creates ? "" : a->s->name, creates ? "" : o.suffix, (int)a->token.len,
-                             (const char *)a->token.data, body.len);
+    const int len = snprintf(
+        head, sizeof head,
+        "%s /%s/v1/namespaces/%.*s/%s%s%s%s%s HTTP/1.0\r\n"
+        "Authorization: Bearer %.*s\r\nContent-Type: application/%s\r\n"
+        "Content-Length: %zu\r\n\r\n",
+        method, o.group, (int)a->namespace.len, (const char *)a->namespace.data, o.kind,
+        creates ? "" : "/", creates ? "" : o.prefix, creates ? "" : a->s->name,
+        creates ? "" : o.suffix, (int)a->token.len, (const char *)a->token.data, type, body.len);
     const int rc = len < (int)sizeof head ? buf_put_str(out, head) : E_TOOBIG;
     return rc < 0 ? rc : buf_put_bytes(out, body);
 }
@@ -69,8 +71,8 @@ static int request(const struct api *a, const char *method, struct object o, str
     if (gap != NULL && got.data[STATUS_AT] == '2') return FOUND;
     if (gap != NULL && body.len == 0 && memcmp(got.data + STATUS_AT, "404", 3) == 0) return 0;
     const struct bytes why = POD_JSON_AT(*out, "message");
-    errmsg_set(em, "Kubernetes has refused %s of %s/%s%s: %.*s", method, o.kind, a->s->name,
-               o.suffix, (int)why.len, why.len > 0 ? (const char *)why.data : "");
+    errmsg_set(em, "Kubernetes has refused %s of %s/%s%s%s: %.*s", method, o.kind, o.prefix,
+               a->s->name, o.suffix, (int)why.len, why.len > 0 ? (const char *)why.data : "");
     return E_IO;
 }
 
@@ -87,14 +89,15 @@ static int read_secret(const struct api *a, struct secret *s, struct errmsg *em)
     struct bytes json;
     s->pair = (struct tls_pair){new_buf(a), new_buf(a)};
     int rc =
-        request(a, "GET", (struct object){"api", "secrets", s->suffix}, BYTES_EMPTY, &json, em);
+        request(a, "GET", (struct object){"api", "secrets", "", s->suffix}, BYTES_EMPTY, &json, em);
     s->exists = rc == FOUND;
     if (!s->exists) return rc;
     rc = text_get_base64(&s->pair.cert, POD_JSON_AT(json, "data", s->cert_key));
     return rc < 0 ? rc : text_get_base64(&s->pair.key, POD_JSON_AT(json, "data", s->key_key));
 }
 
-/* The Secret has no labels, by which Argo CD could take it for its own, and prune it. */
+/* The Secret has no labels, by which Argo CD could take it for its own, and prune it. A patch
+ * keeps what others have added. */
 static int write_secret(const struct api *a, struct secret *s, const struct tls_issue_opts *o,
                         struct errmsg *em)
 {
@@ -117,7 +120,7 @@ static int write_secret(const struct api *a, struct secret *s, const struct tls_
     json_end_object(&w);
     json_end_object(&w);
     if (w.rc < 0) return w.rc;
-    rc = request(a, s->exists ? "PUT" : "POST", (struct object){"api", "secrets", s->suffix},
+    rc = request(a, s->exists ? "PATCH" : "POST", (struct object){"api", "secrets", "", s->suffix},
                  buf_bytes(&body), &ignored, em);
     if (rc > 0) LOG(a->s->log, LOG_INFO, "wrote a Secret", LOGF_STR("name", name.text));
     return rc < 0 ? rc : 0;
@@ -170,13 +173,32 @@ static int make_secrets(const struct api *a, struct errmsg *em)
     return rc < 0 ? rc : write_secret(a, &member, &o, em);
 }
 
+/* --- claims ----------------------------------------------------------------------------------- */
+
+/* Once its StatefulSet is gone, a claim's labels make it look like an object that the reconciler
+ * has applied and no longer wants. The claim template of a release cannot gain annotations. */
+static int keep_claim(const struct api *a, int64_t ordinal, struct errmsg *em)
+{
+    static const char KEEP[] = "{\"metadata\":{\"annotations\":{"
+                               "\"helm.sh/resource-policy\":\"keep\","
+                               "\"argocd.argoproj.io/sync-options\":\"Prune=false,Delete=false\","
+                               "\"kustomize.toolkit.fluxcd.io/prune\":\"disabled\"}}}";
+    char suffix[sizeof "-9223372036854775807"];
+    const struct object claim = {"api", "persistentvolumeclaims", "data-", suffix};
+    struct bytes json;
+    (void)snprintf(suffix, sizeof suffix, "-%lld", (long long)ordinal);
+    int rc = request(a, "GET", claim, BYTES_EMPTY, &json, em);
+    if (rc == FOUND) rc = request(a, "PATCH", claim, bytes_str(KEEP), &json, em);
+    return rc < 0 ? rc : 0;
+}
+
 /* --- pods ------------------------------------------------------------------------------------- */
 
 static int replace_if_outdated(const struct api *a, int64_t ordinal, struct bytes revision,
                                struct errmsg *em)
 {
     char suffix[sizeof "-9223372036854775807"];
-    const struct object pod = {"api", "pods", suffix};
+    const struct object pod = {"api", "pods", "", suffix};
     struct bytes json;
     (void)snprintf(suffix, sizeof suffix, "-%lld", (long long)ordinal);
     const int rc = request(a, "GET", pod, BYTES_EMPTY, &json, em);
@@ -227,6 +249,8 @@ int pod__set_up(const struct pod_setup *s, struct arena *arena, struct errmsg *e
         rc = tls_context_new(&(struct tls_opts){.ca_file = ca.text, .verify = true}, &a.tls, em);
     if (rc == 0 && s->hosts.count > 0) rc = make_secrets(&a, em);
     if (rc == 0) rc = end_stuck_roll(&a, em);
+    for (int64_t n = 0; rc == 0 && n < s->members; n++)
+        rc = keep_claim(&a, n, em);
     tls_context_free(a.tls);
     return rc;
 }

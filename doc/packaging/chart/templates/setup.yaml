@@ -29,10 +29,18 @@ rules:
       - {{ $name }}-{{ . }}
       {{- end }}
     verbs: [get, delete]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames:
+      {{- range until (int .Values.members) }}
+      - data-{{ $name }}-{{ . }}
+      {{- end }}
+    verbs: [get, patch]
   {{- if $issues }}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-ca, {{ $name }}-client], verbs: [get]}
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-tls], verbs: [get, update]}
+  {{- /* The image of release 0.8.0 updates where later ones patch. */}}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-tls], verbs: [get, patch, update]}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -13,7 +13,14 @@ from harness import BIN, Tap, expect, expect_in
 from pki import Authority
 
 SECRETS, PODS = "/api/v1/namespaces/ns/secrets", "/api/v1/namespaces/ns/pods"
+CLAIMS = "/api/v1/namespaces/ns/persistentvolumeclaims"
 STATEFULSET = "/apis/apps/v1/namespaces/ns/statefulsets/etcd"
+
+
+def merged(old: object, patch: object) -> object:
+    if not isinstance(old, dict) or not isinstance(patch, dict):
+        return patch
+    return old | {key: merged(old.get(key), value) for key, value in patch.items()}
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -25,15 +32,18 @@ class Handler(http.server.BaseHTTPRequestHandler):
         status = 200 if (path in objects) != (self.command == "POST") else 404
         if self.headers["Authorization"] != "Bearer token" or path in self.server.refused:
             status = 403 if self.command != "GET" else status
+        patches = self.headers["Content-Type"] == "application/merge-patch+json"
+        if patches != (self.command == "PATCH"):
+            status = 415
         if status == 200 and body:
-            objects[path] = body
+            objects[path] = merged(objects[path], body) if patches else body
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(objects[path] if status == 200 else {"message": "no"}).encode())
         if status == 200 and self.command == "DELETE":
             del objects[path]
 
-    do_GET = do_POST = do_PUT = do_DELETE = respond
+    do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = respond
 
     def log_message(self, *_: object) -> None:
         pass
@@ -92,7 +102,10 @@ def certificates_are_made_once(folder: str) -> None:
     expect(api.objects, before, "after a change that the StatefulSet has not taken")
 
     api.objects[STATEFULSET]["spec"] = {"peer": "etcd-0.b.test:2380"}
+    metadata = {"name": "etcd-tls", "annotations": {"copied-to": "apps"}, "labels": {"team": "a"}}
+    api.objects[f"{SECRETS}/etcd-tls"]["metadata"] = metadata
     api.set_up("*.b.test,b.test")
+    expect(api.objects[f"{SECRETS}/etcd-tls"]["metadata"], metadata, "beside a new certificate")
     api.verify("tls", "etcd.crt", "-verify_hostname", "etcd-0.b.test", "-purpose", "sslclient")
     expect(api.file("ca", "ca.key").read_text(), authority)
 
@@ -115,7 +128,20 @@ def only_a_stuck_roll_loses_pods(folder: str) -> None:
     expect_in(f"{PODS}/etcd-2", api.objects)
 
 
+def claims_are_kept_from_pruning(folder: str) -> None:
+    api = Api(folder)
+    api.objects |= {f"{CLAIMS}/data-etcd-{n}": {"metadata": {"annotations": {"owner": "a"}}}
+                    for n in (0, 2)}
+    api.set_up()
+    for n in (0, 2):
+        expect(api.objects[f"{CLAIMS}/data-etcd-{n}"]["metadata"]["annotations"],
+               {"owner": "a", "helm.sh/resource-policy": "keep",
+                "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+                "kustomize.toolkit.fluxcd.io/prune": "disabled"})
+
+
 def register(tap: Tap) -> None:
+    tap.case("pods: the setup job keeps the claims from being pruned", claims_are_kept_from_pruning)
     tap.case("pods: the setup job makes the certificates once", certificates_are_made_once)
     tap.case("pods: the setup job replaces only the pods of a stuck roll",
              only_a_stuck_roll_loses_pods)
