@@ -38,10 +38,10 @@ rendering would make a new CA, so the job in setup.yaml makes them instead.
 ---
 apiVersion: v1
 kind: Secret
-metadata:
-  {{- include "etcd.metadata" (list $ (printf "-%s" $suffix)) | nindent 2 }}
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade
+{{- /* Helm replaces a hook, which would drop what others have added to the members' Secret. */}}
+{{- $metadata := include "etcd.metadata" (list $ (printf "-%s" $suffix)) | fromYaml }}
+{{- $_ := set $metadata "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade") }}
+metadata: {{ merge $metadata (pick ($kept.metadata | default dict) "labels" "annotations") | toJson }}
 data:
   {{- range $file, $text := set $files "ca.crt" $ca.Cert }}
   {{ $file }}: {{ b64enc $text }}
