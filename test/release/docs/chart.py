@@ -112,6 +112,19 @@ def the_package_lints_and_renders(folder):
     expect("Secret" in objects, False)
 
 
+def the_chart_needs_no_link(folder: str) -> None:
+    """Flux leaves symbolic links out of the artifact of a git repository."""
+    shutil.copytree(CHART, f"{folder}/chart", ignore=lambda top, names: [
+        name for name in names if os.path.islink(f"{top}/{name}")])
+    expect(all_objects(EVERYTHING, chart=f"{folder}/chart"), all_objects(EVERYTHING))
+
+
+def the_service_lists_the_pods_ports(_folder: str) -> None:
+    """A service mesh routes only those. Prometheus reaches the metrics by a pod's address."""
+    ports = {port["containerPort"] for port in member()["spec"]["containers"][0]["ports"]}
+    expect({port["port"] for port in rendered()["Service"]["spec"]["ports"]}, ports - {2381})
+
+
 def wrong_values_are_refused(_folder):
     for value, text in (("tls.existingSecret=,jobs.omitSetup=true", "set tls.existingSecret"),
                         ("members=2", "members"), ("restore.number=1", "set restore.file"),
@@ -242,6 +255,8 @@ def the_plain_files_have_the_charts_settings(_folder):
 def add(tap):
     tap.case("the manual and the manifests have this release's tag", the_tags_are_the_releases)
     tap.case("chart: its package lints and renders", the_package_lints_and_renders)
+    tap.case("chart: it needs no symbolic link", the_chart_needs_no_link)
+    tap.case("chart: its Service lists the pods' ports", the_service_lists_the_pods_ports)
     tap.case("chart: wrong values are refused", wrong_values_are_refused)
     tap.case("chart: every object suits a reconciler", every_object_suits_a_reconciler)
     tap.case("chart: an earlier fetch can be removed", an_earlier_fetch_can_be_removed)

@@ -58,6 +58,7 @@ spec:
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
+    - {name: restore, port: 2382}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
