@@ -1,5 +1,5 @@
-/* `etcd-server pod`: the commands of the chart's own pods. Only the chart of the same release runs
- * them, so they are hidden. */
+/* `etcd-server pod`: the commands of the chart's own pods. They are of no use elsewhere, so they
+ * are hidden. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,7 +11,7 @@
 #include "pod_int.h"
 
 struct flags {
-    struct bytes name, common_name, hosts, account_dir;
+    struct bytes name, common_name, hosts, account_dir, data_dir;
     struct bytes url, file, cert_file, key_file, ca_file;
     int64_t members, number;
     struct subcommand_flags common;
@@ -36,6 +36,10 @@ static const struct cli_flag SOURCE_FLAGS[] = {
     {"key-file", CLI_STRING, 0, AT(key_file), NULL, "its private key", NULL},
     {"trusted-ca-file", CLI_STRING, 0, AT(ca_file), NULL, "its CA", NULL},
     SUBCOMMAND_SANDBOX_FLAG(AT(common))};
+
+static const struct cli_flag OLD_DATA_FLAGS[] = {{"data-dir", CLI_STRING, 0, AT(data_dir),
+                                                  "/var/lib/etcd/default",
+                                                  "the member's data directory", NULL}};
 
 static int status_of(int rc, struct errmsg *em)
 {
@@ -93,7 +97,19 @@ static int serve_source(void *arg, struct cli_call *call, struct errmsg *em)
         thread_pause(POD_PAUSE_NS);
 }
 
+static int delete_old_data(void *arg, struct cli_call *call, struct errmsg *em)
+{
+    const struct flags *f = call->values;
+    return status_of(pod__delete_old_data(cli_text(f->data_dir), em), em);
+}
+
 static const struct cli_command SUBS[] = {
+    {.name = "delete-old-data",
+     .brief = "Delete the data that restores and rejoins have set aside",
+     .rows = OLD_DATA_FLAGS,
+     .row_count = sizeof OLD_DATA_FLAGS / sizeof *OLD_DATA_FLAGS,
+     .values_bytes = sizeof(struct flags),
+     .run = delete_old_data},
     {.name = "setup",
      .brief = "Make the certificates, and end a roll that is stuck",
      .rows = SETUP_FLAGS,
