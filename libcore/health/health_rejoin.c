@@ -17,11 +17,29 @@ uint64_t health_rejoin_successor(struct health_ticket old, uint64_t voter_step)
     return old.id + (old.voter ? voter_step : HEALTH_REJOIN_LEARNER_STEP);
 }
 
+/* All releases must derive the same. It is even, and so differs from HEALTH_REJOIN_VOTER_STEP. */
+static uint64_t first_id(const struct member *m)
+{
+    return member_id(m->peer_urls, m->peer_url_count, bytes_str("newcomer"), -1) & ~UINT64_C(1);
+}
+
+/* An ID is never used twice, so a pod that returns after its removal succeeds itself. */
+struct health_ticket health_rejoin_vacancy(const struct membership *members,
+                                           const struct member *who, uint64_t voter_step)
+{
+    uint64_t id = first_id(who);
+    ASSERT(voter_step != 0);
+    while (membership_is_removed(members, id))
+        id += voter_step;
+    return (struct health_ticket){id - voter_step, true};
+}
+
 bool health_rejoin_stands_in(const struct membership *members, uint64_t id, uint64_t voter_step)
 {
     const struct member *m = membership_find(members, id);
     ASSERT(voter_step != 0);
-    return m != NULL && m->is_learner && membership_is_removed(members, id - voter_step);
+    return m != NULL && m->is_learner &&
+           (membership_is_removed(members, id - voter_step) || id == first_id(m));
 }
 
 bool health_rejoin_share_a_url(const struct member *a, const struct member *b)
@@ -70,7 +88,8 @@ int health_rejoin_question_put(const struct health_rejoin_question *q, struct bu
                                         .lineage = q->lineage,
                                         .lost = q->lost,
                                         .who = pb_binary(buf_bytes(&json)),
-                                        .nonce = q->nonce};
+                                        .nonce = q->nonce,
+                                        .newcomer = q->newcomer};
     if (rc == 0) rc = pb_pack(&m.base, out);
     buf_deinit(&json);
     return rc;
@@ -107,6 +126,7 @@ int health_rejoin_question_decode(struct bytes wire, struct arena *arena,
                                            .cluster_id = m.cluster_id,
                                            .lineage = m.lineage,
                                            .lost = m.lost,
+                                           .newcomer = m.newcomer,
                                            .nonce = m.nonce,
                                            .unconfirmed = true};
     return 0;

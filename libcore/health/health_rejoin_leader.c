@@ -256,6 +256,11 @@ static void addition_proposed(struct health *h, const struct health_action *a, i
     forget_addition(&h->rejoin);
 }
 
+static void newcomer_proposed(struct health *h, const struct health_action *a, int rc)
+{
+    if (rc == 0) log_change(h, a, "auto-rejoin: adding a new member as a learner");
+}
+
 static void removal_proposed(struct health *h, const struct health_action *a, int rc)
 {
     if (rc == 0) {
@@ -322,17 +327,25 @@ void health_tick_rejoin(struct health *h, const struct health_rejoin_view *view)
 
 /* --- questions -------------------------------------------------------------------------------- */
 
-/* Only the holder of a ticket is added, so that a member that an operator has removed stays out. */
+/* A member that an operator has removed has data but no ticket, and so stays out. */
 static enum health_rejoin_verdict judge_unlisted(struct health *h,
                                                  const struct health_rejoin_view *v,
                                                  const struct health_rejoin_question *q)
 {
-    if (q->ticket.id == 0 || !membership_is_removed(v->members, q->ticket.id))
+    const bool returns = q->ticket.id != 0 && membership_is_removed(v->members, q->ticket.id);
+    if (!returns && !q->newcomer)
         return has_majority(h, v, 0) ? HEALTH_REJOIN_UNLISTED : HEALTH_REJOIN_UNHEALTHY;
-    enum health_rejoin_verdict verdict = check_addition(h, v, q->ticket, &q->who);
+    const struct health_ticket old =
+        returns ? q->ticket : health_rejoin_vacancy(v->members, &q->who, v->voter_step);
+    enum health_rejoin_verdict verdict = check_addition(h, v, old, &q->who);
     if (verdict != HEALTH_REJOIN_TICKET) return verdict;
     if (q->unconfirmed) return HEALTH_REJOIN_ELSEWHERE;
-    propose(h, addition_entry(h, v, q->ticket, &q->who), q->ticket.id, addition_proposed);
+    struct rcbuf *entry = addition_entry(h, v, old, &q->who);
+    if (returns) {
+        propose(h, entry, old.id, addition_proposed);
+    } else {
+        propose(h, entry, health_rejoin_successor(old, v->voter_step), newcomer_proposed);
+    }
     return HEALTH_REJOIN_WORKING;
 }
 

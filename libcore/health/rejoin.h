@@ -11,7 +11,10 @@
  *      sets its old data aside, joins       promotes the learner once it has caught up
  *
  * The new ID is the old one plus a constant for the role. So every step can be repeated, and any
- * leader can tell from the member table alone that a learner stands in for a voter. */
+ * leader can tell from the member table alone that a learner stands in for a voter.
+ *
+ * A newcomer, which is an empty pod that is not listed, needs no ticket and no removal. Its ID
+ * follows from its peer URLs, so every leader knows to promote it too. */
 #ifndef HEALTH_REJOIN_H
 #define HEALTH_REJOIN_H
 
@@ -73,6 +76,7 @@ struct health_rejoin_question {
      * lineage has no branch yet gives its origin as `lineage`. */
     uint64_t cluster_id, lineage;
     bool lost;      /* as HEALTH_REJOIN_LOST */
+    bool newcomer;  /* it asks to be added if it is not listed */
     uint64_t nonce; /* random for each lobby, and never 0 */
     /* Not on the wire, and true after decoding. The receiver clears it once the process behind the
      * listed peer URLs has returned `nonce`. Until then, ELSEWHERE replaces every step. */
@@ -108,7 +112,12 @@ struct health_rejoin_view {
 /* Returns the ID that replaces `old`. */
 uint64_t health_rejoin_successor(struct health_ticket old, uint64_t voter_step);
 
-/* Returns true if `id` is a learner that replaces a voter, and so will be promoted. */
+/* Returns the ticket whose successor is the ID for the newcomer `who`. It names no member. */
+struct health_ticket health_rejoin_vacancy(const struct membership *members,
+                                           const struct member *who, uint64_t voter_step);
+
+/* Returns true if `id` is a learner that replaces a voter or is a newcomer, and so will be
+ * promoted. */
 bool health_rejoin_stands_in(const struct membership *members, uint64_t id, uint64_t voter_step);
 
 /* Returns true if the two members have a peer URL in common. */

@@ -415,6 +415,7 @@ static int prepare(struct lobby *l, struct errmsg *em)
         .cluster_id = l->first.cluster_id,
         .has_data = l->has_files,
         .removed = l->s->rejoin.removed};
+    q.newcomer = l->s->config->pod_dir[0] != '\0' && !l->has_files;
     q.nonce = l->nonce = os_seed() | 1;
     health_lobby_init(&l->node, &opts, &q);
     return 0;

@@ -99,6 +99,7 @@ void server__serve_rejoin(struct server *s, struct peer_exchange *x,
     item->x = x;
     arena_init(&item->arena, s->alloc, ARENA_BYTES_MAX);
     if (health_rejoin_question_decode(req->body, &item->arena, &item->question) == 0) {
+        item->question.newcomer &= s->config->pod_dir[0] != '\0'; /* only pods grow by themselves */
         server__raft_call(s, &item->call, on_question);
     } else {
         server__respond_error(s, x, 400, "error unmarshalling request");

@@ -97,15 +97,16 @@ static void check_question(unsigned bit)
                                              .cluster_id = 4,
                                              .lineage = 5,
                                              .lost = FLAG(6),
-                                             .nonce = 8};
+                                             .nonce = 8,
+                                             .newcomer = FLAG(9)};
     uint8_t room[WIRE_BYTES_MAX];
     struct test_heap heap;
     struct buf b;
     test_heap_init(&heap);
     buf_init(&b, &heap.alloc, WIRE_BYTES_MAX);
     assert_int_equal(member_put_json(&q.who, &b), 0);
-    const uint8_t *end =
-        pb_write_uint(pb_write_bytes(room + WIRE(room, values).len, 7, buf_bytes(&b)), 8, 8);
+    uint8_t *end = pb_write_bytes(room + WIRE(room, values).len, 7, buf_bytes(&b));
+    end = pb_write_uint(pb_write_uint(end, 8, 8), 9, FLAG(9));
     buf_reset(&b);
     assert_int_equal(health_rejoin_question_put(&q, &b), 0);
     assert_true(bytes_eq(buf_bytes(&b), bytes_of(room, (size_t)(end - room))));

@@ -151,6 +151,35 @@ static void a_voter_is_removed_added_and_promoted_once_it_has_applied(void **sta
     assert_false(membership_find(members_of(lead), successor)->is_learner);
 }
 
+static void ask_as_newcomer(const char *peer_url)
+{
+    url = bytes_str(peer_url);
+    question.newcomer = true;
+}
+
+static void newcomers_are_added_and_promoted_one_at_a_time(void **state)
+{
+    lost->cut = false;
+    learners_max = 2;
+    url = bytes_str("https://pod-3:2380");
+    assert_int_equal(ask(), HEALTH_REJOIN_UNLISTED);
+    ask_as_newcomer("https://pod-3:2380");
+    question.unconfirmed = true;
+    assert_int_equal(ask(), HEALTH_REJOIN_ELSEWHERE);
+    question.unconfirmed = false;
+    assert_int_equal(ask(), HEALTH_REJOIN_WORKING);
+    pass(ELECTION_TICKS + 1);
+    const struct health_rejoin_answer a = ask_at(lead);
+    assert_int_equal(a.verdict, HEALTH_REJOIN_JOIN);
+    assert_true(membership_find(members_of(lead), a.listed.id)->is_learner);
+    ask_as_newcomer("https://pod-4:2380");
+    assert_int_equal(ask(), HEALTH_REJOIN_BUSY);
+    acknowledge(a.listed.id, atomic_load(&lead->w.status.commit));
+    pass(1);
+    assert_false(membership_find(members_of(lead), a.listed.id)->is_learner);
+    assert_int_equal(ask(), HEALTH_REJOIN_WORKING);
+}
+
 static void nothing_changes_before_the_silence_or_without_a_ticket(void **state)
 {
     const raft_index last = atomic_load(&lead->w.status.last);
@@ -310,10 +339,10 @@ static void a_question_keeps_its_fields_and_needs_valid_urls_and_a_nonce(void **
     struct health_rejoin_question q;
     struct arena arena;
     arena_init(&arena, &lead->w.heap.alloc, 1 << 20);
-    question =
-        (struct health_rejoin_question){question.who, {UINT64_MAX, true}, 2, 3, 4, true, 5, false};
+    question = (struct health_rejoin_question){
+        question.who, {UINT64_MAX, true}, 2, 3, 4, true, true, 5, false};
     assert_int_equal(decode_with_url("http://a:1", &q, &arena), 0);
-    assert_true(q.ticket.id == UINT64_MAX && q.ticket.voter && q.lost);
+    assert_true(q.ticket.id == UINT64_MAX && q.ticket.voter && q.lost && q.newcomer);
     assert_true(q.ran_id == 2 && q.cluster_id == 3 && q.lineage == 4);
     assert_true(q.nonce == 5 && q.unconfirmed);
     assert_true(bytes_eq(q.who.name, question.who.name) && bytes_eq(q.who.peer_urls[0], url));
@@ -347,6 +376,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(a_voter_is_removed_added_and_promoted_once_it_has_applied),
+        CASE(newcomers_are_added_and_promoted_one_at_a_time),
         CASE(nothing_changes_before_the_silence_or_without_a_ticket),
         CASE(no_step_is_taken_for_a_process_that_is_not_at_the_url),
         CASE(a_pause_of_the_leader_is_not_the_silence_of_a_member),
