@@ -1,6 +1,13 @@
 # Three members with mutual TLS. doc/kubernetes.md makes the Secret etcd-tls.
 # The ConfigMap etcd, if there is one, holds further settings as ETCD_ variables.
 apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: etcd-pod
+data:
+  source: https://etcd-restore:2382
+---
+apiVersion: v1
 kind: Service
 metadata:
   name: etcd
@@ -12,6 +19,7 @@ spec:
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}
+    - {name: restore, port: 2382}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -62,6 +70,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: DOMAIN
               value: etcd.$(NAMESPACE).svc.cluster.local
+            - {name: ETCD_POD_DIR, value: /etc/etcd-pod}
             - {name: ETCD_FEATURE_GATES, value: "InitialCorruptCheck=true,CompactHashCheck=true"}
             - {name: ETCD_MEMORY_LIMIT, value: auto}
             - {name: ETCD_QUOTA_COMPACTION, value: "70"}
@@ -92,7 +101,7 @@ spec:
           resources:
             requests: {cpu: 250m, memory: 2Gi}
             limits: {memory: 2Gi}
-          # A member that waits for the others answers no probe; restarting it does no harm.
+          # A member that waits for the others or restores a backup answers no probe.
           startupProbe:
             httpGet: {path: /livez, port: 2381}
             periodSeconds: 5
@@ -113,7 +122,17 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: tls, mountPath: /etc/etcd, readOnly: true}
+            - {name: pod-dir, mountPath: /etc/etcd-pod, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: pod-dir
+          projected:
+            sources:
+              - configMap: {name: etcd-pod}
+              # From restore.yaml, and from the job below.
+              - configMap: {name: etcd-restore, optional: true}
+              - configMap: {name: etcd-mark, optional: true}
         - name: tls
           secret: {secretName: etcd-tls}
   volumeClaimTemplates:
@@ -123,3 +142,64 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 8Gi}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: etcd-setup
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: etcd-setup
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [etcd], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [create]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [etcd-pod], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [etcd-mark], verbs: [get, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: etcd-setup
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: etcd-setup}
+subjects:
+  - {kind: ServiceAccount, name: etcd-setup}
+---
+# Once the cluster serves, this job writes the ConfigMap etcd-mark. Pods that have all lost their
+# volumes then wait, instead of bootstrapping an empty cluster.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: etcd-setup
+spec:
+  backoffLimit: 10
+  # A Job cannot change, so it makes way for the next `kubectl apply`.
+  ttlSecondsAfterFinished: 0
+  template:
+    spec:
+      restartPolicy: OnFailure
+      serviceAccountName: etcd-setup
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        runAsGroup: 65534
+        fsGroup: 65534
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: setup
+          command: [etcd, pod, setup, --name=etcd]
+          image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+          resources:
+            requests: {cpu: 10m, memory: 64Mi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: pod-dir, mountPath: /etc/etcd-pod, readOnly: true}
+      volumes:
+        - name: pod-dir
+          configMap: {name: etcd-restore, optional: true}

@@ -11,7 +11,7 @@
 #include "pod_int.h"
 
 struct flags {
-    struct bytes name, common_name, hosts, account_dir, data_dir;
+    struct bytes name, common_name, hosts, account_dir, data_dir, pod_dir;
     struct bytes url, file, cert_file, key_file, ca_file;
     int64_t members, number;
     struct subcommand_flags common;
@@ -24,6 +24,7 @@ static const struct cli_flag SETUP_FLAGS[] = {
     {"members", CLI_INT, 0, AT(members), NULL, "number of its pods", NULL},
     {"common-name", CLI_STRING, 0, AT(common_name), NULL, "CommonName of the members", NULL},
     {"hosts", CLI_STRING, 0, AT(hosts), NULL, "names of the members; empty: make no Secrets", NULL},
+    {"pod-dir", CLI_STRING, 0, AT(pod_dir), "/etc/etcd-pod", "as that of the members", NULL},
     {"account-dir", CLI_STRING, 0, AT(account_dir), "/var/run/secrets/kubernetes.io/serviceaccount",
      "directory of the service account's files", NULL}};
 
@@ -62,12 +63,14 @@ static int set_up(void *arg, struct cli_call *call, struct errmsg *em)
         return cli_fail_rc(em, E_NOMEM);
     const struct pod_setup s = {.url = url.text,
                                 .account_dir = cli_text(f->account_dir),
+                                .pod_dir = cli_text(f->pod_dir),
                                 .name = cli_text(f->name),
                                 .common_name = cli_text(f->common_name),
                                 .hosts = {hosts.items, hosts.count},
                                 .members = f->members,
                                 .log = subcommand_open_log(arg, LOG_INFO)};
-    return status_of(pod__set_up(&s, call->program->arena, em), em);
+    const int rc = pod__set_up(&s, call->program->arena, em);
+    return status_of(rc < 0 ? rc : pod__mark(&s, em), em);
 }
 
 /* Serves until a signal ends the process. */
@@ -89,7 +92,8 @@ static int serve_source(void *arg, struct cli_call *call, struct errmsg *em)
     if (os_disk()->stat(os_disk()->arg, o.backup, &st) < 0 || st.is_dir)
         return cli_fail(em, CLI_BAD_ARGS, "%s is not a file; name one backup", o.backup);
     int rc = subcommand_confine(arg, &f->common, "", "", em);
-    if (rc == 0) rc = pod__listen(&o, (struct pod_report){.number = (uint64_t)f->number}, &l, em);
+    if (rc == 0)
+        rc = pod__listen(&o, (struct health_pod_report){.number = (uint64_t)f->number}, &l, em);
     if (rc < 0) return status_of(rc, em);
     const struct log *log = subcommand_open_log(arg, LOG_INFO);
     LOG(log, LOG_INFO, "restore: offering the backup", LOGF_INT("number", f->number));
@@ -111,7 +115,7 @@ static const struct cli_command SUBS[] = {
      .values_bytes = sizeof(struct flags),
      .run = delete_old_data},
     {.name = "setup",
-     .brief = "Make the certificates, and end a roll that is stuck",
+     .brief = "Make the certificates, end a roll that is stuck, and write the mark",
      .rows = SETUP_FLAGS,
      .row_count = sizeof SETUP_FLAGS / sizeof *SETUP_FLAGS,
      .values_bytes = sizeof(struct flags),

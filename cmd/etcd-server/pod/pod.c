@@ -188,6 +188,6 @@ int pod_prepare(struct config *c, struct errmsg *em)
     }
     const pid_t holder = start_helper(c, HOLDS, NULL, em);
     if (holder < 0 || !ends_well(holder) || !start_watcher(c, em)) return not_started(em);
-    const int rc = wants_auth && pod__has_data(c) ? 0 : pod__remove(c, POD_AUTH, em);
-    return rc < 0 || !wants_auth || pod__exists(c, POD_AUTH) ? rc : enable_auth(c, em);
+    if (!wants_auth) return pod__remove(c, POD_AUTH, em);
+    return pod__exists(c, POD_AUTH) ? 0 : enable_auth(c, em);
 }

@@ -1,5 +1,5 @@
-/* What a member does as a pod of the Helm chart, whose image has no shell: restores that follow
- * from the chart's values, and enabling authentication. doc/decisions/restore.md has the design.
+/* What a member does as a pod of the Helm chart, whose image has no shell: waiting until it may
+ * start, restores, and enabling authentication. doc/decisions/restore.md has the design.
  *
  * All of it runs in child processes, which end with the server. Main thread only. */
 #ifndef ETCD_SERVER_POD_POD_H

@@ -6,11 +6,11 @@
 #include "base/buf.h"
 #include "base/log.h"
 #include "config/config.h"
+#include "health/pod.h"
 #include "tls/tls.h"
 #include "wal/wal_fs.h"
 
 enum {
-    POD_MEMBERS_MAX = 16,
     POD_TEXT_BYTES_MAX = 16 * 1024, /* of a report, and of a file of settings */
     POD_PAUSE_NS = 500 * 1000 * 1000
 };
@@ -39,16 +39,6 @@ struct bytes pod__json_at(struct bytes json, const char *const *path);
 
 #define POD_SOURCE_NAME "source"
 
-/* What a pod, or the source of the backup, says about itself. */
-struct pod_report {
-    bool answered;
-    bool has_data;
-    uint64_t number; /* of the restore from which the data descends; 0: none */
-    /* The first pod's attempt at the restore `attempt_number`. Another pod repeats its random ID as
-     * the promise not to serve. */
-    uint64_t attempt_id, attempt_number;
-};
-
 struct pod_listener_opts {
     const char *url, *name;
     struct tls_opts tls;
@@ -59,15 +49,15 @@ struct pod_listener;
 
 /* Gives a listener that serves `first` from a thread of its own, until the process ends. Borrows
  * what `o` points to for that long. Errors: as net_listen(), tls_context_load(), thread_start(). */
-int pod__listen(const struct pod_listener_opts *o, struct pod_report first,
+int pod__listen(const struct pod_listener_opts *o, struct health_pod_report first,
                 struct pod_listener **out, struct errmsg *em);
 
 /* Replaces the report that the listener serves. */
-void pod__publish(struct pod_listener *l, struct pod_report report);
+void pod__publish(struct pod_listener *l, struct health_pod_report report);
 
 /* Returns the report of `name`. Without one, `answered` is false and `why` has the reason. */
-struct pod_report pod__ask(const char *name, const char *url, struct tls_context *tls,
-                           struct errmsg *why);
+struct health_pod_report pod__ask(const char *name, const char *url, struct tls_context *tls,
+                                  struct errmsg *why);
 
 /* Writes the source's backup to `path`. The file's own SHA-256 shows whether it is whole.
  * Errors: as pod__call(). */
@@ -93,6 +83,9 @@ bool pod__has_data(const struct config *c);
  * Errors: E_INVAL; those of the disk. */
 int pod__read_number(const char *path, uint64_t *out, struct errmsg *em);
 
+/* The same for the file `name` in `dir`. */
+int pod__read_setting(const char *dir, const char *name, uint64_t *out, struct errmsg *em);
+
 /* These two are durable. A missing file is not an error. Errors: those of the disk. */
 int pod__write_number(const struct config *c, const char *suffix, uint64_t number,
                       struct errmsg *em);
@@ -110,34 +103,73 @@ int pod__recover(const struct config *c, const struct log *log, struct errmsg *e
  * (old_data.c). Errors: E_NOENT `data_dir` is missing, and nothing is deleted; those of the disk. */
 int pod__delete_old_data(const char *data_dir, struct errmsg *em);
 
-/* --- child processes (pod.c, restore.c, auth.c) ----------------------------------------------- */
+/* --- child processes (pod.c, hold.c, auth.c) -------------------------------------------------- */
 
 /* Runs the program words[0], which lies beside this one or in PATH. Its standard input is the file
  * `input`, and its output is appended to `output`. Returns 0 if it has exited with 0.
  * Errors: E_IO, with that output in `em`. */
 int pod__run(const char *const *words, const char *input, struct buf *output, struct errmsg *em);
 
-/* Returns 0 once the member may start, after any restore. Errors: E_CONFIG; those of the disk. */
+/* Returns 0 once the member may start (health/pod.h). Errors: E_CONFIG; those of the disk. */
 int pod__hold(const struct config *c, const struct log *log, struct errmsg *em);
 
-/* Reports for a running member, and returns 0 once a restore needs it to stop.
+/* Reports for a running member, and returns 0 once it must stop.
  * Errors: as pod__hold(). */
 int pod__watch(const struct config *c, const struct log *log, struct errmsg *em);
 
 /* Returns once the cluster behind `endpoint` has authentication enabled. */
 void pod__enable_auth(const struct config *c, const char *endpoint, const struct log *log);
 
-/* --- Kubernetes' API (setup.c) ---------------------------------------------------------------- */
+/* --- Kubernetes' API (api.c, setup.c, mark.c) ------------------------------------------------- */
 
 struct pod_setup {
     const char *url;         /* of the API server */
     const char *account_dir; /* has the files token, ca.crt and namespace */
+    const char *pod_dir;     /* as the members' --pod-dir */
     const char *name;        /* of the StatefulSet */
     const char *common_name;
     struct tls_list hosts; /* of the members' certificate, *.DOMAIN first; empty: no Secrets */
     int64_t members;
     const struct log *log;
 };
+
+struct pod_api {
+    const struct pod_setup *s;
+    struct alloc alloc; /* of an arena, so nothing is freed */
+    struct tls_context *tls;
+    struct wal_path ca; /* `tls` borrows it */
+    struct buf token, namespace;
+};
+
+struct pod_object {
+    const char *group, *kind;
+    const char *prefix, *suffix; /* its name is the StatefulSet's between these */
+};
+
+#define POD_STATEFULSET ((struct pod_object){"apis/apps", "statefulsets", "", ""})
+
+enum { POD_FOUND = 1 };
+
+/* Borrows `s` and `arena` until pod__api_close(), which follows an error too.
+ * Errors: those of the disk; as tls_context_new(). */
+int pod__api_open(struct pod_api *a, const struct pod_setup *s, struct arena *arena,
+                  struct errmsg *em);
+void pod__api_close(struct pod_api *a);
+
+/* Returns an empty buffer in the arena, which can hold any object. */
+struct buf pod__new_buf(const struct pod_api *a);
+
+/* Returns POD_FOUND with the response's body in `*out`, or 0 if there is no such object.
+ * Errors: E_IO the API has refused the request; as pod__call(). */
+int pod__request(const struct pod_api *a, const char *method, struct pod_object o,
+                 struct bytes body, struct bytes *out, struct errmsg *em);
+
+/* Returns whether the StatefulSet, given as JSON, has a pod that is ready. */
+bool pod__has_ready_pod(struct bytes statefulset);
+
+/* Returns 0 once the mark (health/pod.h) is up to date, which may need a ready pod.
+ * Errors: E_INVAL the mark or a setting is not a number; as pod__api_open(), pod__request(). */
+int pod__mark(const struct pod_setup *s, struct errmsg *em);
 
 /* Makes the Secrets that are missing, and replaces the outdated pods of a StatefulSet that has no
  * ready one. Errors: E_IO the API has refused a request; E_CONFIG the Secrets or the StatefulSet

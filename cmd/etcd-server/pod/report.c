@@ -32,7 +32,7 @@ struct pod_listener {
     struct thread thread;
     size_t caller_count;
     struct mutex mutex; /* for `report` */
-    struct pod_report report;
+    struct health_pod_report report;
 };
 
 struct caller {
@@ -65,12 +65,13 @@ static void send_report(const struct caller *c)
 {
     char text[POD_TEXT_BYTES_MAX];
     mutex_lock(&c->l->mutex);
-    const struct pod_report r = c->l->report;
+    const struct health_pod_report r = c->l->report;
     mutex_unlock(&c->l->mutex);
     (void)snprintf(text, sizeof text,
                    "{\"data\":%d,\"number\":%" PRIu64 ",\"attempt\":%" PRIu64 ",\"for\":%" PRIu64
-                   ",\"name\":\"%s\"}",
-                   r.has_data, r.number, r.attempt_id, r.attempt_number, c->l->opts.name);
+                   ",\"auth\":%d,\"runs\":%d,\"name\":\"%s\"}",
+                   r.has_data, r.number, r.attempt_id, r.attempt_number, r.has_auth, r.runs,
+                   c->l->opts.name);
     (void)net_send(c->conn, bytes_str(text)); /* on an error, closed() follows */
 }
 
@@ -121,7 +122,7 @@ static void serve(void *loop)
     loop_run(loop);
 }
 
-int pod__listen(const struct pod_listener_opts *o, struct pod_report first,
+int pod__listen(const struct pod_listener_opts *o, struct health_pod_report first,
                 struct pod_listener **out, struct errmsg *em)
 {
     static const struct net_listener_handler HANDLER = {on_accepted, is_full};
@@ -142,7 +143,7 @@ int pod__listen(const struct pod_listener_opts *o, struct pod_report first,
     return rc;
 }
 
-void pod__publish(struct pod_listener *l, struct pod_report report)
+void pod__publish(struct pod_listener *l, struct health_pod_report report)
 {
     mutex_lock(&l->mutex);
     l->report = report;
@@ -156,28 +157,34 @@ static bool read_field(struct bytes json, const char *key, uint64_t *out)
     return text_parse_uint(POD_JSON_AT(json, key), 10, out, NULL) == 0;
 }
 
+static bool is_set(struct bytes json, const char *key)
+{
+    return bytes_eq(POD_JSON_AT(json, key), bytes_str("1"));
+}
+
 /* The name is checked because all pods share a certificate, and DNS may still have an address that
  * another pod has taken over. */
-struct pod_report pod__ask(const char *name, const char *url, struct tls_context *tls,
-                           struct errmsg *why)
+struct health_pod_report pod__ask(const char *name, const char *url, struct tls_context *tls,
+                                  struct errmsg *why)
 {
-    struct pod_report r = {.answered = false};
+    struct health_pod_report r = {.answered = false};
     struct buf response;
-    uint64_t data = 0;
     buf_init(&response, &os_heap, POD_TEXT_BYTES_MAX);
     const struct pod_call call = {url,       tls, bytes_str(ASK_REPORT),
                                   &response, -1,  REPORT_SILENCE_MS};
     if (pod__call(&call, why) == 0) {
         const struct bytes json = buf_bytes(&response);
         r.answered = bytes_eq(POD_JSON_AT(json, "name"), bytes_str(name)) &&
-                     read_field(json, "data", &data) && read_field(json, "number", &r.number) &&
+                     read_field(json, "number", &r.number) &&
                      read_field(json, "attempt", &r.attempt_id) &&
                      read_field(json, "for", &r.attempt_number);
-        r.has_data = data != 0;
+        r.has_data = is_set(json, "data");
+        r.has_auth = is_set(json, "auth");
+        r.runs = is_set(json, "runs");
         if (!r.answered) errmsg_set(why, "%s: the response is not that of %s", url, name);
     }
     buf_deinit(&response);
-    return r.answered ? r : (struct pod_report){.answered = false};
+    return r.answered ? r : (struct health_pod_report){.answered = false};
 }
 
 int pod__download(const char *url, struct tls_context *tls, const char *path, struct errmsg *em)

@@ -58,6 +58,13 @@ int pod__read_number(const char *path, uint64_t *out, struct errmsg *em)
     return rc < 0 ? rc : 1;
 }
 
+int pod__read_setting(const char *dir, const char *name, uint64_t *out, struct errmsg *em)
+{
+    struct wal_path path;
+    const int rc = wal_fs_join(dir, name, &path, em);
+    return rc < 0 ? rc : pod__read_number(path.text, out, em);
+}
+
 int pod__write_number(const struct config *c, const char *suffix, uint64_t number,
                       struct errmsg *em)
 {

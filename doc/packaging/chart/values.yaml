@@ -13,8 +13,12 @@ useGlobal:
   imageRegistry: false
   storageClass: false
 
-# These four give the members their addresses, and cannot change while the volumes exist.
-members: 3  # 1, 3 or 5
+# 1, 3 or 5. Read "Changing the number of members" in kubernetes.md before you lower it.
+members: 3
+# Under `helm template` and Argo CD, once you change `members`: its value at the installation.
+firstMembers: 0
+
+# These three give the members their addresses, and cannot change while the volumes exist.
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
@@ -103,7 +107,7 @@ jobs:
   podAnnotations: {}
   # The default is a small request, and the members' limits.
   resources: {}
-  # Leave out the setup job and its Role; see "Argo CD and Flux" in kubernetes.md.
+  # Leave out the setup job, its Role and the mark; see "The setup job" in kubernetes.md.
   omitSetup: false
 
 backup:
@@ -128,6 +132,8 @@ restore:
   fetch: {}
   # Further volumes for that container.
   extraVolumes: []
+  # Or no backup: consent to a new cluster, once, after all volumes are lost. It replaces no data.
+  empty: false
 
 monitoring:
   # These two need the Prometheus operator, which may select them by their labels.

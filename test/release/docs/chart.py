@@ -10,7 +10,7 @@ import pinned
 import yaml
 from builds import BUILD, call, read, variable
 from harness import ROOT, Skip, expect, expect_in
-from manifests import documents
+from manifests import documents, plain
 
 CHART = f"{ROOT}/doc/packaging/chart"
 NEEDED = "--set=image.repository=registry.example.org/etcd-c/etcd,tls.existingSecret=etcd-tls"
@@ -21,7 +21,8 @@ EVERYTHING = ("--set=backup.enabled=true,monitoring.podMonitor=true,monitoring.r
               "restore.number=202701031210,restore.fetch.image=down,podLabels.team=a,"
               "jobs.podAnnotations.mesh=none")
 NEW_VALUES = ("useGlobal", "auth", "podLabels", "extraVolumes", "extraVolumeMounts", "service",
-              "securityContext", "serviceAccount", "networkPolicy", "jobs", "restore")
+              "securityContext", "serviceAccount", "networkPolicy", "jobs", "restore",
+              "firstMembers")
 HELM = "4.2.0"
 DOWNLOAD_S = 600
 # Debian packages neither Helm nor a client of conda-forge. PyPI has the conda project's own.
@@ -130,7 +131,8 @@ def wrong_values_are_refused(_folder):
                         ("members=2", "members"), ("restore.number=1", "set restore.file"),
                         ("restore.number=1,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
                         ("auth.existingSecret=a,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
-                        ("restore.number=1,restore.file=a,restore.fetch.image=b", "not both"),
+                        ("restore.number=1,restore.file=a,restore.fetch.image=b", "only one"),
+                        ("restore.number=1,restore.file=a,restore.empty=true", "only one"),
                         ("tls.clients=plain", "clients"), ("backup.upload.name=a", "upload"),
                         ("image.repository=", "set image.repository"), ("replicas=3", "replicas"),
                         ("settings.ETCD_FORCE_NEW_CLUSTER=yes", "ETCD_FORCE_NEW_CLUSTER")):
@@ -164,13 +166,25 @@ def an_earlier_fetch_can_be_removed(_folder: str) -> None:
     expect_in("/restore/etcd/a", verify["command"])
 
 
-def a_refused_change_reaches_no_member(_folder: str) -> None:
-    """Kubernetes refuses other members in the StatefulSet, but updates the ConfigMap."""
-    def members_files(count: int) -> dict:
-        (found,) = (each["data"] for each in all_objects(f"--set=members={count}")
-                    if each["kind"] == "ConfigMap")
-        return found | {"etcdctl.env": None}
-    expect(members_files(1), members_files(3))
+def the_claim_template_never_changes(_folder: str) -> None:
+    """Release 0.8.0 has recorded the members in this form."""
+    def claims(values: str) -> list[dict]:
+        return rendered(f"--set={values}")["StatefulSet"]["spec"]["volumeClaimTemplates"]
+    (first,) = claims("members=1")
+    expect(first["metadata"]["annotations"]["etcd-c/initial-cluster"],
+           "etcd-0=https://etcd-0.etcd.default.svc.cluster.local:2380")
+    expect(claims("members=5,firstMembers=1"), [first])
+
+
+def a_consent_orders_no_restore(_folder: str) -> None:
+    objects = all_objects("--set=restore.number=202701031210,restore.empty=true,members=5")
+    (files,) = (each["data"] for each in objects if each["kind"] == "ConfigMap")
+    expect([files[name] for name in ("restore", "new-cluster", "members")],
+           ["0", "202701031210", "5"])
+    expect("Deployment" in {each["kind"] for each in objects}, False)
+    jobs = {each["metadata"]["name"] for each in objects + all_objects("--set=members=5")
+            if each["kind"] == "Job"}
+    expect(len(jobs), 2, "another job uses the consent up")
 
 
 def values_reach_the_pods(_folder: str) -> None:
@@ -234,7 +248,7 @@ def settings(pod):
     """Returns a pod's settings, whether they are flags or variables, and what else must agree."""
     (container,) = pod["spec"]["containers"]
     found = {each["name"]: each["value"] for each in container.get("env", [])
-             if each["name"].startswith("ETCD_") and each["name"] != "ETCD_POD_DIR"}
+             if each["name"].startswith("ETCD_")}
     for word in container["command"]:
         name, _, value = word.replace("$(DOMAIN)", "etcd.default.svc.cluster.local").partition("=")
         found[re.sub("^__", "ETCD_", name.upper().replace("-", "_"))] = value
@@ -244,12 +258,16 @@ def settings(pod):
 
 def the_plain_files_have_the_charts_settings(_folder):
     chart = rendered("--set=backup.enabled=true")
-    ours, theirs = documents("statefulset.yaml")[-1]["spec"], chart["StatefulSet"]["spec"]
+    ours, theirs = plain("StatefulSet")["spec"], chart["StatefulSet"]["spec"]
     expect(settings(ours["template"]), settings(theirs["template"]))
     expect(*(each["volumeClaimTemplates"][0]["spec"] for each in (ours, theirs)))
     ours, theirs = documents("cronjob.yaml")[-1]["spec"], chart["CronJob"]["spec"]
     expect(*(settings(each["jobTemplate"]["spec"].pop("template")) for each in (ours, theirs)))
     expect(ours, theirs)
+    theirs = rendered("--set=restore.number=1,restore.file=a")["Deployment"]["spec"]["template"]
+    ours = documents("restore.yaml")[0]["items"][-1]["spec"]["template"]
+    expect(*([[word.replace("$(NUMBER)", "1").replace("$(FILE)", "a") for word in each["command"]]
+              + each["volumeMounts"] for each in containers_of(pod)] for pod in (ours, theirs)))
 
 
 def add(tap):
@@ -260,7 +278,8 @@ def add(tap):
     tap.case("chart: wrong values are refused", wrong_values_are_refused)
     tap.case("chart: every object suits a reconciler", every_object_suits_a_reconciler)
     tap.case("chart: an earlier fetch can be removed", an_earlier_fetch_can_be_removed)
-    tap.case("chart: a refused change reaches no member", a_refused_change_reaches_no_member)
+    tap.case("chart: the claim template never changes", the_claim_template_never_changes)
+    tap.case("chart: a consent orders no restore", a_consent_orders_no_restore)
     tap.case("chart: values reach the pods", values_reach_the_pods)
     tap.case("chart: clients get what was chosen", clients_get_what_was_chosen)
     tap.case("chart: no setting collides with a flag", no_setting_collides_with_a_flag)

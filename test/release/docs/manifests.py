@@ -21,6 +21,11 @@ def documents(name):
     return list(yaml.safe_load_all(Path(ROOT, "doc/packaging", name).read_text()))
 
 
+def plain(kind: str) -> dict:
+    (found,) = (each for each in documents("statefulset.yaml") if each["kind"] == kind)
+    return found
+
+
 def command_line(env, command):
     """The image has the server under upstream's name too."""
     expect(command[0], "etcd", "no start script")
@@ -97,7 +102,8 @@ class Deployment:
 
 
 def the_objects_allow_a_bootstrap(_folder):
-    service, budget, members = (each["spec"] for each in documents("statefulset.yaml"))
+    service, budget, members = (plain(kind)["spec"]
+                                for kind in ("Service", "PodDisruptionBudget", "StatefulSet"))
     expect((members["podManagementPolicy"], service["publishNotReadyAddresses"]),
            ("Parallel", True), "no member is ready before all have answered")
     expect((members["replicas"], budget["maxUnavailable"]), (len(HOSTS), 1))

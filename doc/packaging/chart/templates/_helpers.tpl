@@ -18,11 +18,18 @@ lacks may be missing, and must then mean its default.
 {{ include "etcd.fullname" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "etcd.initialCluster" -}}
-{{- range $n := until (int .Values.members) }}
+{{/* Takes the context and a number of members. */}}
+{{- define "etcd.memberList" -}}
+{{- $count := last . }}
+{{- $ := first . }}
+{{- range $n := until (int $count) }}
 {{- $pod := printf "%s-%d" (include "etcd.fullname" $) $n }}
 {{- if $n }},{{ end }}{{ $pod }}=https://{{ $pod }}.{{ include "etcd.domain" $ }}:2380
 {{- end }}
+{{- end }}
+
+{{- define "etcd.initialCluster" -}}
+{{ include "etcd.memberList" (list . .Values.members) }}
 {{- end }}
 
 {{- define "etcd.clientTLS" -}}
@@ -123,8 +130,12 @@ storageClassName: {{ quote . }}
 {{/* What etcd-ctl needs in a pod, and the member too. */}}
 {{- define "etcd.clientVolumes" -}}
 {{ include "etcd.tlsVolume" . }}
-- name: pod
-  configMap: {name: {{ include "etcd.fullname" . }}-pod}
+- name: pod-dir
+  projected:
+    sources:
+      - configMap: {name: {{ include "etcd.fullname" . }}-pod}
+      # The setup job writes it.
+      - configMap: {name: {{ include "etcd.fullname" . }}-mark, optional: true}
 {{- with (.Values.auth).existingSecret }}
 - name: auth
   secret:
@@ -135,7 +146,7 @@ storageClassName: {{ quote . }}
 
 {{- define "etcd.clientMounts" -}}
 - {name: tls, mountPath: /etc/etcd, readOnly: true}
-- {name: pod, mountPath: /etc/etcd-pod, readOnly: true}
+- {name: pod-dir, mountPath: /etc/etcd-pod, readOnly: true}
 {{- if (.Values.auth).existingSecret }}
 - {name: auth, mountPath: /etc/etcd-auth, readOnly: true}
 {{- end }}
@@ -228,13 +239,10 @@ resources: {{ (.Values.jobs).resources | default $default | toJson }}
 
 {{/* Not empty if the pod of a restore has the backups' volume. */}}
 {{- define "etcd.restoresFromClaim" -}}
-{{ if and (.Values.restore).number (not (.Values.restore.fetch).image) }}true{{ end }}
+{{ if and (.Values.restore).number .Values.restore.file }}true{{ end }}
 {{- end }}
 
-{{/*
-A Job cannot change, so other values give it another name. A restore is left out, since it changes
-no pod of the StatefulSet.
-*/}}
+{{/* A Job cannot change and runs once, so other values give it another name. */}}
 {{- define "etcd.jobHash" -}}
-{{ list .Chart.Version .Chart.AppVersion (omit .Values "restore") | toJson | sha256sum | trunc 8 }}
+{{ list .Chart.Version .Chart.AppVersion .Values | toJson | sha256sum | trunc 8 }}
 {{- end }}

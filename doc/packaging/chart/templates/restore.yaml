@@ -9,9 +9,10 @@ doc/decisions/restore.md has the design.
 {{- fail "restore.number needs the image of release 0.8.0 or later; remove image.tag" }}
 {{- end }}
 {{- $fetches := ($restore.fetch).image }}
-{{- if eq (empty $fetches) (empty $restore.file) }}
-{{- fail "set restore.file to the name of a backup, or restore.fetch, but not both; \"\" in restore.file or restore.fetch.image removes that of an earlier restore" }}
+{{- if ne (list $fetches $restore.file $restore.empty | compact | len) 1 }}
+{{- fail "set restore.file to the name of a backup, or restore.fetch, or restore.empty, but only one; \"\" in restore.file or restore.fetch.image, or false in restore.empty, removes that of an earlier restore" }}
 {{- end }}
+{{- if not $restore.empty }}
 {{- $file := empty $fetches | ternary (printf "/restore/etcd/%s" $restore.file) "/restore/backup.db" }}
 apiVersion: v1
 kind: Service
@@ -77,4 +78,5 @@ spec:
         {{- range $restore.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
+{{- end }}
 {{- end }}

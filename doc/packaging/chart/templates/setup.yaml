@@ -1,18 +1,16 @@
 {{- /*
-This job does in the cluster what a rendering cannot. It makes the certificates once, and it replaces
-outdated pods while none is ready, since a roll would then wait for its first pod forever. Helm sees
-the cluster, and so needs the job only in that second case.
+This job does in the cluster what a rendering cannot. It makes the certificates once. It replaces
+outdated pods while none is ready, since a roll would then wait for its first pod forever. And it
+writes the mark, which keeps empty pods from bootstrapping a cluster in the place of a lost one.
 */}}
 {{- $name := include "etcd.fullname" . }}
 {{- $blind := not (include "etcd.seesCluster" .) }}
 {{- $issues := and $blind (not .Values.tls.existingSecret) }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $stuck := and $running (not (dig "status" "readyReplicas" 0 $running)) }}
 {{- $allowed := not (or (.Values.jobs).omitSetup (include "etcd.hasOldImage" .)) }}
 {{- if and $issues (not $allowed) }}
 {{- fail "set tls.existingSecret: under helm template and Argo CD only the setup job can make the certificates, and jobs.omitSetup or an old image.tag leaves it out" }}
 {{- end }}
-{{- if and $allowed (or $blind $stuck) }}
+{{- if $allowed }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "etcd.metadata" (list . "-setup") | nindent 2 }}
@@ -36,6 +34,9 @@ rules:
       - data-{{ $name }}-{{ . }}
       {{- end }}
     verbs: [get, patch]
+  - {apiGroups: [""], resources: [configmaps], verbs: [create]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-pod], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-mark], verbs: [get, update]}
   {{- if $issues }}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-ca, {{ $name }}-client], verbs: [get]}
@@ -74,4 +75,9 @@ spec:
             - --common-name={{ .Values.tls.commonName }}
             - --hosts={{ include "etcd.hosts" . }}
             {{- end }}
+          volumeMounts:
+            - {name: pod-dir, mountPath: /etc/etcd-pod, readOnly: true}
+      volumes:
+        - name: pod-dir
+          configMap: {name: {{ $name }}-pod}
 {{- end }}

@@ -1,23 +1,30 @@
 {{- $name := include "etcd.fullname" . }}
 {{- $domain := include "etcd.domain" . }}
 {{- $cluster := include "etcd.initialCluster" . }}
+{{- $existing := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- /*
-Each claim records the members for which it was made. Other members would not find the cluster in
-these volumes, or would bootstrap a second one beside it. A rollback renders nothing, but the API
-server refuses to change a claim template.
+Each claim records the first members. Pods at other addresses would not find the cluster in these
+volumes. A rollback renders nothing, but the API server refuses to change a claim template. So the
+list must stay as it is when the number of members changes.
 */}}
+{{- $first := include "etcd.memberList" (list . (.Values.firstMembers | default .Values.members)) }}
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- $recorded := dig "annotations" "etcd-c/initial-cluster" "" .metadata }}
-{{- $owner := dig "annotations" "etcd-c/owner" "" .metadata }}
-{{- if and (eq $owner (printf "%s/%s" $.Release.Name $.Chart.Name)) (ne $recorded $cluster) }}
-{{- fail (printf "the claim %s belongs to the members %s; keep the values members, nameOverride, fullnameOverride and clusterDomain, or see \"Changing the number of members\" in kubernetes.md" .metadata.name $recorded) }}
+{{- if eq (dig "annotations" "etcd-c/owner" "" .metadata) (printf "%s/%s" $.Release.Name $.Chart.Name) }}
+{{- $first = dig "annotations" "etcd-c/initial-cluster" "" .metadata }}
+{{- if not (hasPrefix (include "etcd.memberList" (list $ 1)) $first) }}
+{{- fail (printf "the claim %s belongs to the members %s; keep the values nameOverride, fullnameOverride and clusterDomain" .metadata.name $first) }}
 {{- end }}
+{{- end }}
+{{- end }}
+{{- range (dig "spec" "volumeClaimTemplates" list $existing) }}
+{{- $kept := dig "annotations" "etcd-c/initial-cluster" "" .metadata }}
+{{- if hasPrefix (include "etcd.memberList" (list $ 1)) $kept }}{{ $first = $kept }}{{ end }}
 {{- end }}
 {{- $settings := deepCopy (.Values.settings | default dict) }}
 {{- $retention := "ETCD_AUTO_COMPACTION_RETENTION" }}
 {{- if eq (get $settings $retention | toString) "default" }}
 {{- $_ := set $settings $retention "1h" }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- with $existing }}
 {{- $running := "" }}
 {{- range (first .spec.template.spec.containers).env }}
 {{- if eq .name $retention }}{{ $running = .value }}{{ end }}
@@ -39,7 +46,10 @@ kind: ConfigMap
 metadata: {{- include "etcd.metadata" (list . "-pod") | nindent 2 }}
 # The running pods follow these files, so a restore needs no roll.
 data:
-  restore: {{ (.Values.restore).number | int64 | quote }}
+  {{- $number := (.Values.restore).number | int64 }}
+  restore: {{ not (.Values.restore).empty | ternary $number 0 | quote }}
+  new-cluster: {{ not (.Values.restore).empty | ternary 0 $number | quote }}
+  members: {{ quote .Values.members }}
   source: https://{{ $name }}-restore.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2382
   etcdctl.env: |
     {{- range include "etcd.clientFlags" . | fromYamlArray }}
@@ -203,7 +213,7 @@ spec:
         name: data
         annotations:
           etcd-c/owner: {{ .Release.Name }}/{{ .Chart.Name }}
-          etcd-c/initial-cluster: {{ $cluster }}
+          etcd-c/initial-cluster: {{ $first }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- include "etcd.storageClass" (list . .Values.persistence.storageClass) | nindent 8 }}

@@ -2,19 +2,20 @@
 import base64
 import http.server
 import json
-import os
 import shutil
 import ssl
 import subprocess
 import threading
 from pathlib import Path
 
-from harness import BIN, Tap, expect, expect_in
+from builds import Background
+from harness import BIN, Tap, expect, expect_in, until
 from pki import Authority
 
 SECRETS, PODS = "/api/v1/namespaces/ns/secrets", "/api/v1/namespaces/ns/pods"
 CLAIMS = "/api/v1/namespaces/ns/persistentvolumeclaims"
 STATEFULSET = "/apis/apps/v1/namespaces/ns/statefulsets/etcd"
+OWNER, MARK = (f"/api/v1/namespaces/ns/configmaps/etcd-{name}" for name in ("pod", "mark"))
 
 
 def merged(old: object, patch: object) -> object:
@@ -50,11 +51,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class Api(http.server.HTTPServer):
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, ready: int | None = None) -> None:
+        """With `ready`, it has that many ready pods, and no mark yet."""
         super().__init__(("127.0.0.1", 0), Handler)
         self.folder, self.refused = folder, set()
         self.objects = {STATEFULSET: {"metadata": {"generation": 2}, "status": {
-            "observedGeneration": 2, "updateRevision": "new"}}}
+            "observedGeneration": 2, "updateRevision": "new"}}, OWNER: {"metadata": {"uid": "u"}}}
+        if ready is None:
+            self.objects[MARK] = {"data": {"mark": "0"}}
+        else:
+            self.objects[STATEFULSET]["status"]["readyReplicas"] = ready
         ca = Authority(folder, "api")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(*ca.issue("server", names=["127.0.0.1"])[:2])
@@ -64,13 +70,18 @@ class Api(http.server.HTTPServer):
         Path(folder, "namespace").write_text("ns")
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    def set_up(self, hosts: str = "", status: int = 0) -> str:
-        done = subprocess.run(
-            [f"{BIN}/etcd-server", "pod", "setup", "--name=etcd", "--members=3",
-             "--common-name=member", f"--hosts={hosts}", f"--account-dir={self.folder}"],
-            env={**os.environ, "KUBERNETES_SERVICE_HOST": "127.0.0.1",
-                 "KUBERNETES_SERVICE_PORT": str(self.server_port)},
-            capture_output=True, text=True, check=False)
+    def command(self, hosts: str, pod_dir: Path | None) -> list[str]:
+        return ["env", "KUBERNETES_SERVICE_HOST=127.0.0.1",
+                f"KUBERNETES_SERVICE_PORT={self.server_port}", f"{BIN}/etcd-server", "pod", "setup",
+                "--name=etcd", "--members=3", "--common-name=member", f"--hosts={hosts}",
+                f"--account-dir={self.folder}", f"--pod-dir={pod_dir or self.folder}"]
+
+    def mark(self) -> str | None:
+        return self.objects.get(MARK, {}).get("data", {}).get("mark")
+
+    def set_up(self, hosts: str = "", status: int = 0, pod_dir: Path | None = None) -> str:
+        done = subprocess.run(self.command(hosts, pod_dir), capture_output=True, text=True,
+                              check=False)
         expect(done.returncode, status, done.stderr)
         return done.stdout + done.stderr
 
@@ -140,8 +151,31 @@ def claims_are_kept_from_pruning(folder: str) -> None:
                 "kustomize.toolkit.fluxcd.io/prune": "disabled"})
 
 
+def the_mark_only_rises(folder: str) -> None:
+    """Its creation and a consent wait for a ready pod, and a restore does not."""
+    api = Api(folder, ready=0)
+    status = api.objects[STATEFULSET]["status"]
+    for consent, before in (("0", None), ("5", "0")):
+        Path(folder, "new-cluster").write_text(consent)
+        job = Background(f"{folder}/job.log", *api.command("", None)).wait_for("waiting for a ready")
+        expect(api.mark(), before)
+        status["readyReplicas"] = 1
+        until(lambda job=job: job.child.poll() is not None, "the end of the job")
+        expect((job.child.returncode, api.mark()), (0, consent))
+        status["readyReplicas"] = 0
+    for number, expected in (("7", "7"), ("6", "7")):
+        Path(folder, "restore").write_text(number)
+        api.set_up()
+        expect(api.mark(), expected)
+    expect(api.objects[MARK]["metadata"]["ownerReferences"],
+           [{"apiVersion": "v1", "kind": "ConfigMap", "name": "etcd-pod", "uid": "u"}])
+    api.objects[MARK]["data"] = {}
+    expect_in("has no number", api.set_up(status=1))
+
+
 def register(tap: Tap) -> None:
     tap.case("pods: the setup job keeps the claims from being pruned", claims_are_kept_from_pruning)
     tap.case("pods: the setup job makes the certificates once", certificates_are_made_once)
+    tap.case("pods: the setup job only raises the mark", the_mark_only_rises)
     tap.case("pods: the setup job replaces only the pods of a stuck roll",
              only_a_stuck_roll_loses_pods)

@@ -21,8 +21,8 @@ PASSWORD = "open sesame"
 PATIENCE_S = harness.DEADLINE_S
 
 
-def wait(condition: Callable[[], object], about: str) -> None:
-    until(condition, about, PATIENCE_S, pause_s=0.1)
+def wait(condition: Callable[[], object], about: str) -> object:
+    return until(condition, about, PATIENCE_S, pause_s=0.1)
 
 
 def peer_port() -> int:
@@ -74,7 +74,8 @@ class Pod:
         return self.log_path.read_text(errors="replace")
 
     def wipe(self) -> None:
-        self.kill()
+        if self in harness.RUNNING:
+            self.kill()
         self.volume.rename(f"{self.volume}.lost.{free_port()}")
         self.volume.mkdir()
 
@@ -96,6 +97,7 @@ class Release:
         self.folder, self.login = Path(folder), ()
         self.settings, self.backup = self.folder / "settings", self.folder / "backup.db"
         self.pods = [Pod(self.folder, f"etcd-{n}") for n in range(size)]
+        self.outside: list[Pod] = []  # beyond the StatefulSet's size; their volumes stay
         self.ca = Authority(folder, "ca")
         self.identity = self.ca.issue("etcd", names=["127.0.0.1"])
         self.source_url, self.source = f"https://127.0.0.1:{free_port()}", None
@@ -105,6 +107,7 @@ class Release:
         self.configure(*flags)
 
     def configure(self, *flags: str) -> None:
+        self.flags = flags
         cluster = ",".join(f"{pod.name}=https://{pod.peer}" for pod in self.pods)
         for pod in self.pods:
             pod.command = [
@@ -122,9 +125,24 @@ class Release:
         self.configure(f"--root-password-file={self.folder}/password", "--bcrypt-cost=4")
         self.login = (f"--user=root:{PASSWORD}",)
 
+    def set(self, name: str, text: str) -> None:
+        (self.settings / "new").write_text(text)
+        (self.settings / "new").rename(self.settings / name)
+
     def want(self, number: int) -> None:
-        (self.settings / "new").write_text(str(number))
-        (self.settings / "new").rename(self.settings / "restore")
+        self.set("restore", str(number))
+
+    def resize(self, size: int) -> None:
+        """The pods that stay get the new list at their next start."""
+        before, known = len(self.pods), self.pods + self.outside
+        known += [Pod(self.folder, f"etcd-{n}") for n in range(len(known), size)]
+        for pod in self.pods[size:]:
+            pod.kill()
+        self.pods, self.outside = known[:size], known[size:]
+        self.set("members", str(size))
+        self.configure(*self.flags)
+        for pod in self.pods[before:]:
+            pod.start()
 
     def offer(self, number: int, file: Path | None = None) -> None:
         self.withdraw()
@@ -255,7 +273,7 @@ def empty_volumes_wait_for_the_backup(folder: str) -> None:
 def before_the_backup_is_ready(r: Release) -> Callable[[], None]:
     r.offer(7)
     r.want(1)
-    r.await_log("the backup is not ready")
+    r.await_log("the backup is not ready", r.pods[0])
     r.expect("old", 0)
     return lambda: r.offer(1)
 
@@ -377,7 +395,7 @@ def emptied_pods_bootstrap_nothing(folder: str) -> None:
         for pod in r.pods:
             shutil.rmtree(pod.file(""))
         r.start()
-        r.await_log("no pod has the restored data")
+        r.await_log("no pod has data, but the cluster has served")
 
 
 def foreign_data_stops_an_empty_member(folder: str) -> None:

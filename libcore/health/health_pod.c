@@ -1,0 +1,163 @@
+/* The decision of a pod (health/pod.h). */
+#include "base/assert.h"
+#include "health/pod.h"
+
+static const char *const CAUSES[HEALTH_POD_CAUSES] = {
+    [HEALTH_POD_NO_CAUSE] = "",
+    [HEALTH_POD_NO_SOURCE] = "the backup is not ready; see the log of the pod that fetches it",
+    [HEALTH_POD_RESIZING] = "the restore begins once the first pod has the new number of members",
+    [HEALTH_POD_UNPROMISED] = "not all members have stopped; a restore needs every pod",
+    [HEALTH_POD_PROMISED] = "the first pod has not finished or abandoned the restore",
+    [HEALTH_POD_NO_WITNESS] = "a silent pod may have newer data; start the first pod, or delete "
+                              "its claim if that is lost",
+    [HEALTH_POD_INCOMPLETE] = "no pod that answers has data, and a new cluster needs every pod",
+    [HEALTH_POD_ALL_LOST] = "no pod has data, but the cluster has served; restore a backup, or "
+                            "consent to a new cluster, with a higher number than this line's; see "
+                            "\"All volumes are lost\" in kubernetes.md"};
+
+const char *health_pod_cause_text(enum health_pod_cause cause)
+{
+    ASSERT(cause < HEALTH_POD_CAUSES);
+    return CAUSES[cause];
+}
+
+/* The reports, summed up. */
+struct census {
+    bool all_answered, any_data;
+    bool any_runs;            /* among the pods with data */
+    uint64_t newest;          /* the highest number among those */
+    uint64_t lowest, highest; /* among all pods */
+};
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static struct census census_of(const struct health_pod_facts *f)
+{
+    struct census c = {.all_answered = true, .lowest = UINT64_MAX};
+    ASSERT(f->own < f->count);
+    ASSERT(f->count <= HEALTH_PODS_MAX);
+    for (const struct health_pod_report *r = f->reports; r < f->reports + f->count; r++) {
+        c.all_answered &= r->answered;
+        c.highest = larger(c.highest, r->number);
+        if (r->number < c.lowest) c.lowest = r->number;
+        if (!r->has_data) continue;
+        c.any_data = true;
+        c.any_runs |= r->runs;
+        c.newest = larger(c.newest, r->number);
+    }
+    return c;
+}
+
+static struct health_pod_step step_of(enum health_pod_action action, uint64_t number)
+{
+    return (struct health_pod_step){.action = action, .number = number};
+}
+
+static struct health_pod_step wait_for(enum health_pod_cause cause, uint64_t number)
+{
+    return (struct health_pod_step){.action = HEALTH_POD_WAIT, .cause = cause, .number = number};
+}
+
+/* --- outside a restore ------------------------------------------------------------------------ */
+
+static enum health_pod_cause delay_of_restore(const struct health_pod_facts *f)
+{
+    return f->list_is_outdated ? HEALTH_POD_RESIZING : HEALTH_POD_NO_SOURCE;
+}
+
+/* All pods record a consent before any starts, so that the new cluster's data has one number. */
+static struct health_pod_step without_data(const struct health_pod_facts *f, const struct census *c)
+{
+    const bool consents = f->consent > f->mark && f->consent >= c->highest;
+    if (f->wanted > 0) return wait_for(delay_of_restore(f), f->wanted);
+    if (!c->all_answered) return wait_for(HEALTH_POD_INCOMPLETE, 0);
+    if (!consents && (f->has_mark || c->highest > 0))
+        return wait_for(HEALTH_POD_ALL_LOST, larger(f->mark, c->highest));
+    if (f->reports[f->own].number < f->consent) return step_of(HEALTH_POD_RESET, f->consent);
+    return c->lowest < f->consent ? wait_for(HEALTH_POD_INCOMPLETE, f->consent)
+                                  : step_of(HEALTH_POD_START, 0);
+}
+
+/* The first pod takes part in every restore, and a running one has had a witness itself. The mark
+ * lets a majority start without either. */
+static bool has_witness(const struct health_pod_facts *f, const struct census *c)
+{
+    if (c->any_runs) return true;
+    /* This empty volume has seen a restore, whose data may be at a pod that is silent or lost. */
+    if (f->reports[f->own].number > c->newest) return false;
+    return f->reports[0].has_data || c->all_answered ||
+           (f->has_mark && c->newest >= larger(f->mark, f->wanted));
+}
+
+static struct health_pod_step with_data(const struct health_pod_facts *f, const struct census *c)
+{
+    struct health_pod_step step = step_of(HEALTH_POD_START, f->wanted);
+    if (!has_witness(f, c)) return wait_for(HEALTH_POD_NO_WITNESS, c->newest);
+    if (f->reports[f->own].number != c->newest) return step_of(HEALTH_POD_RESET, c->newest);
+    for (const struct health_pod_report *r = f->reports; r < f->reports + f->count; r++)
+        step.has_auth |= r->has_data && r->has_auth && r->number == c->newest;
+    if (f->own == 0 && f->wanted > c->newest) step.cause = delay_of_restore(f);
+    return step;
+}
+
+static struct health_pod_step settle(const struct health_pod_facts *f, const struct census *c)
+{
+    return c->any_data ? with_data(f, c) : without_data(f, c);
+}
+
+/* --- a restore -------------------------------------------------------------------------------- */
+
+/* With an outdated list, the first pod would not wait for the promises of the pods that it lacks. */
+bool health_pod_needs_source(const struct health_pod_facts *f)
+{
+    return f->own == 0 && !f->list_is_outdated && f->wanted > census_of(f).newest;
+}
+
+static struct health_pod_step lead(const struct health_pod_facts *f, const struct census *c)
+{
+    const struct health_pod_report *own = &f->reports[0];
+    if (!f->source_is_ready || !health_pod_needs_source(f))
+        return own->attempt_id != 0 ? step_of(HEALTH_POD_RELEASE, 0) : settle(f, c);
+    if (own->attempt_number != f->wanted) return step_of(HEALTH_POD_ATTEMPT, f->wanted);
+    for (size_t i = 1; i < f->count; i++) {
+        if (f->reports[i].attempt_id != own->attempt_id)
+            return wait_for(HEALTH_POD_UNPROMISED, f->wanted);
+    }
+    return step_of(HEALTH_POD_RESTORE, f->wanted);
+}
+
+/* A silent first pod may have committed. An attempt that it no longer reports is over, because the
+ * next one has another ID. */
+static struct health_pod_step follow(const struct health_pod_facts *f, const struct census *c)
+{
+    const struct health_pod_report *first = &f->reports[0];
+    if (f->promised > 0 && c->newest >= f->promised) return step_of(HEALTH_POD_RESET, c->newest);
+    if (f->wanted > c->newest && first->attempt_number == f->wanted &&
+        f->reports[f->own].attempt_id != first->attempt_id)
+        return step_of(HEALTH_POD_PROMISE, f->wanted);
+    if (f->promised == 0) return settle(f, c);
+    return first->answered && first->attempt_id == 0 ? step_of(HEALTH_POD_RELEASE, 0)
+                                                     : wait_for(HEALTH_POD_PROMISED, f->promised);
+}
+
+struct health_pod_step health_pod_decide(const struct health_pod_facts *f)
+{
+    const struct census c = census_of(f);
+    ASSERT(f->reports[f->own].answered);
+    return f->own == 0 ? lead(f, &c) : follow(f, &c);
+}
+
+/* --- a running member ------------------------------------------------------------------------- */
+
+bool health_pod_may_stop(const struct health_pod_facts *f)
+{
+    return !f->reports[f->own].has_data || f->reports[f->own].number < f->wanted;
+}
+
+bool health_pod_stops(struct health_pod_step step)
+{
+    return step.action != HEALTH_POD_WAIT && step.action != HEALTH_POD_START;
+}
