@@ -7,11 +7,11 @@
 
 #include "backup/clock.h"
 #include "base/err.h"
-#include "base/json.h"
 #include "base/json_write.h"
+#include "base/small_file.h"
 #include "base/text.h"
 
-enum { FORMAT = 1, SEQUENCE_DIGITS_MAX = 15 };
+enum { FORMAT = SMALL_FILE_FORMAT, SEQUENCE_DIGITS_MAX = 15 };
 
 /* Far above any real figure, so that sums and differences cannot overflow. */
 #define NUMBER_MAX (INT64_MAX / 2)
@@ -172,41 +172,31 @@ static bool read_value(const struct field *f, const struct json_token *t, void *
     return false;
 }
 
-/* Sets a bit of `*valid` for each field that was read. Returns whether `json` is one object. */
-static bool read_members(struct bytes json, struct document *d, uint32_t *valid)
+struct reading {
+    struct document *d;
+    uint32_t valid; /* a bit for each field that was read */
+};
+
+static void read_member(void *arg, struct bytes key, const struct json_token *value)
 {
-    struct json_reader r;
-    struct json_token key;
-    struct json_token value;
-    json_init(&r, json);
-    if (json_next(&r, &key) < 0 || key.kind != JSON_OBJECT) return false;
-    while (json_next(&r, &key) == 0) {
-        if (key.kind != JSON_KEY) return json_next(&r, &key) == 0 && key.kind == JSON_END;
-        if (json_next(&r, &value) < 0 || json_skip(&r, &value) < 0) return false;
-        for (size_t i = 0; i < ALL_FIELDS; i++) {
-            if (!bytes_eq(key.text, bytes_str(FIELDS[i].name))) continue;
-            *valid &= ~(1U << i);
-            if (read_value(&FIELDS[i], &value, (char *)d + FIELDS[i].at)) *valid |= 1U << i;
-        }
+    struct reading *r = arg;
+    for (size_t i = 0; i < ALL_FIELDS; i++) {
+        if (!bytes_eq(key, bytes_str(FIELDS[i].name))) continue;
+        r->valid &= ~(1U << i);
+        if (read_value(&FIELDS[i], value, (char *)r->d + FIELDS[i].at)) r->valid |= 1U << i;
     }
-    return false;
 }
 
 static int parse(struct bytes json, size_t count, struct document *d, struct errmsg *em)
 {
-    uint32_t valid = 0;
-    *d = (struct document){.format = FORMAT, .m.content.unleased_keys = -1};
-    if (json.len > BACKUP_MANIFEST_BYTES_MAX || !read_members(json, d, &valid)) {
-        errmsg_set(em, "the manifest is not a JSON object");
-        return E_CORRUPT;
-    }
-    if (d->format > FORMAT) {
-        errmsg_set(em, "the manifest has format %" PRId64 "; use a later release", d->format);
-        return E_UNSUPPORTED;
-    }
-    d->m.lacks_branch = (valid & 1U << REQUIRED_FIELDS) == 0;
+    struct reading r = {d, 0};
+    *d = (struct document){.m.content.unleased_keys = -1};
+    if (json.len > BACKUP_MANIFEST_BYTES_MAX) json = BYTES_EMPTY;
+    const int rc = small_file_members(json, "the manifest", read_member, &r, em);
+    if (rc < 0) return rc;
+    d->m.lacks_branch = (r.valid & 1U << REQUIRED_FIELDS) == 0;
     for (size_t i = 0; i < count; i++) {
-        if ((valid & 1U << i) != 0) continue;
+        if ((r.valid & 1U << i) != 0) continue;
         errmsg_set(em, "the manifest has no valid \"%s\"", FIELDS[i].name);
         return E_CORRUPT;
     }

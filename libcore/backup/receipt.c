@@ -2,8 +2,8 @@
 #include "backup/receipt.h"
 
 #include "base/err.h"
-#include "base/json.h"
 #include "base/json_write.h"
+#include "base/small_file.h"
 #include "base/text.h"
 
 int backup_receipt_put(const struct backup_receipt *r, struct buf *out)
@@ -18,23 +18,25 @@ int backup_receipt_put(const struct backup_receipt *r, struct buf *out)
     return w.rc;
 }
 
-int backup_receipt_parse(struct bytes json, struct backup_receipt *out)
+static void read_member(void *arg, struct bytes key, const struct json_token *value)
+{
+    struct backup_receipt *r = arg;
+    if (bytes_eq(key, bytes_str("revision"))) (void)json_uint(value, &r->revision);
+    if (bytes_eq(key, bytes_str("voters"))) (void)json_uint(value, &r->voters);
+    if (bytes_eq(key, bytes_str("cluster_id")) && value->kind == JSON_STRING)
+        (void)text_parse_uint(value->text, 16, &r->cluster_id, NULL);
+}
+
+int backup_receipt_parse(struct bytes json, const char *path, struct backup_receipt *out,
+                         struct errmsg *em)
 {
     struct backup_receipt r = {0, 0, 0};
-    struct json_reader reader;
-    struct json_token key;
-    struct json_token value;
-    json_init(&reader, json);
-    if (json_next(&reader, &key) < 0 || key.kind != JSON_OBJECT) return E_CORRUPT;
-    int rc = 0;
-    while ((rc = json_next(&reader, &key)) == 0 && key.kind == JSON_KEY) {
-        if (json_next(&reader, &value) < 0 || json_skip(&reader, &value) < 0) return E_CORRUPT;
-        if (json_key_is(&key, "revision")) (void)json_uint(&value, &r.revision);
-        if (json_key_is(&key, "voters")) (void)json_uint(&value, &r.voters);
-        if (bytes_eq(key.text, bytes_str("cluster_id")) && value.kind == JSON_STRING)
-            (void)text_parse_uint(value.text, 16, &r.cluster_id, NULL);
+    const int rc = small_file_members(json, path, read_member, &r, em);
+    if (rc == E_UNSUPPORTED) return rc;
+    if (rc < 0 || r.cluster_id == 0 || r.revision == 0 || r.voters == 0) {
+        errmsg_set(em, "%s is not a valid " BACKUP_RECEIPT_NAME, path);
+        return E_CORRUPT;
     }
-    if (rc < 0 || r.cluster_id == 0 || r.revision == 0 || r.voters == 0) return E_CORRUPT;
     *out = r;
     return 0;
 }

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/errmsg.h"
 
 /* The file's name in the output directory. */
 #define BACKUP_RECEIPT_NAME "restore.json"
@@ -21,7 +22,8 @@ struct backup_receipt {
 /* Appends one line of JSON. Errors: as buf_put(). */
 int backup_receipt_put(const struct backup_receipt *r, struct buf *out);
 
-/* Reads that line, and skips unknown members. Errors: E_CORRUPT. */
-int backup_receipt_parse(struct bytes json, struct backup_receipt *out);
+/* Reads that line, which is from `path`. Errors: as small_file_members(). */
+int backup_receipt_parse(struct bytes json, const char *path, struct backup_receipt *out,
+                         struct errmsg *em);
 
 #endif

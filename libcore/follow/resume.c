@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "base/crc32c.h"
+#include "base/small_file.h"
 #include "base/text.h"
 #include "os/disk.h"
 #include "os/file_util.h"
@@ -41,10 +42,21 @@ static void warn_of_reuse(const struct resume *r, const char *what)
     r->warn(r->warn_arg, text.text);
 }
 
+struct identity_path {
+    char text[PATH_MAX + 1]; /* a name that is cut is still too long */
+};
+
+static struct identity_path identity_path(const struct resume *r)
+{
+    struct identity_path path;
+    (void)snprintf(path.text, sizeof path.text, "%s.identity", r->path);
+    return path;
+}
+
 static int open_identity(const struct resume *r, int flags)
 {
-    char path[PATH_MAX + 1]; /* a name that is cut is still too long */
-    (void)snprintf(path, sizeof path, "%s.identity", r->path);
+    const struct identity_path name = identity_path(r);
+    const char *path = name.text;
     const int fd = open(path, flags | O_NOFOLLOW | O_CLOEXEC, IDENTITY_MODE);
     /* One that another user has left is replaced, as the resume file is. */
     if (fd >= 0 || errno != EACCES || flags == O_RDONLY) return fd;
@@ -54,7 +66,7 @@ static int open_identity(const struct resume *r, int flags)
 }
 
 /* An identity that is absent or damaged stays unknown. The line of 0.7.0 has only five numbers. */
-static void read_identity(struct resume *r, struct follow_mark *mark)
+static int read_identity(struct resume *r, struct follow_mark *mark, struct errmsg *em)
 {
     uint8_t text[IDENTITY_BYTES_MAX];
     const int fd = open_identity(r, O_RDONLY);
@@ -69,6 +81,7 @@ static void read_identity(struct resume *r, struct follow_mark *mark)
     if (!valid) memset(r->identity, 0, sizeof r->identity);
     follow_mark_get(bytes_of(text, valid ? (size_t)len : 0), mark);
     if (fd >= 0) (void)close(fd);
+    return small_file_check(bytes_of(text, len > 0 ? (size_t)len : 0), identity_path(r).text, em);
 }
 
 /* Writes in place, which costs one sync instead of two. The first line lies within one sector, and
@@ -127,11 +140,11 @@ int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em)
 {
     uint64_t *id = r->identity;
     const uint64_t range = (uint64_t)crc32c(w->key) << 32 | crc32c(w->end);
-    const int rc = read_revision(r, em);
+    int rc = read_revision(r, em);
     if (rc == 0 && r->revision > 0) {
         const uint64_t revision = (uint64_t)r->revision;
         struct follow_mark mark;
-        read_identity(r, &mark);
+        rc = read_identity(r, &mark, em);
         w->next = r->revision + 1;
         if ((revision == id[RESUME_OLD] || revision == id[RESUME_NEW]) &&
             (id[RESUME_REFUSED] == 0 || id[RESUME_REFUSED] == modified_ns(r))) {

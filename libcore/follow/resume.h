@@ -41,7 +41,8 @@ struct resume {
 };
 
 /* Reads the file, if it exists, and has `w` begin after its revision.
- * Errors, with `em`: E_INVAL it does not hold a revision; those of reading it. */
+ * Errors, with `em`: E_INVAL it does not hold a revision; those of reading it, and of
+ * small_file_check() for its identity. */
 int resume_load(struct resume *r, struct client_watcher *w, struct errmsg *em);
 
 /* Durably records `revision` of that cluster, and `mark`, if there is a file.

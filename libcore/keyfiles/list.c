@@ -7,6 +7,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "base/small_file.h"
 #include "keyfiles/keyfiles_int.h"
 #include "os/file_util.h"
 #include "os/seed.h"
@@ -93,6 +94,7 @@ int keyfiles_list_set_due(struct keyfiles_list *l, bool due)
 
 static int replay_record(struct keyfiles_list *l, uint8_t kind, struct bytes text)
 {
+    if (kind >= 'a' && kind <= 'z') return 0;
     if (kind == DUE || kind == DONE) return keyfiles_list_set_due(l, kind == DUE);
     const struct bytes path =
         bytes_of(text.data, text.len - (text.len > 0 && keytext_is_directory(text)));
@@ -124,7 +126,8 @@ static int take_content(struct keyfiles_list *l, struct bytes content, bool only
 {
     struct bytes prefix = BYTES_EMPTY;
     bool intact = false;
-    int rc = replay(l, content, &prefix, &intact);
+    int rc = small_file_check(content, KEYFILES_LIST_NAME, em);
+    if (rc == 0) rc = replay(l, content, &prefix, &intact);
     if (rc == E_INVAL)
         errmsg_set(em, KEYFILES_LIST_NAME " is damaged; remove it, and any files of deleted keys");
     if (rc < 0) return rc;

@@ -9,6 +9,7 @@
  *   - name     no longer
  *   !          the command is due
  *   .          the command has succeeded
+ *   a to z     a later release's, which is skipped (base/small_file.h)
  *
  * One thread at a time. */
 #ifndef KEYFILES_LIST_H

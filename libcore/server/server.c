@@ -17,6 +17,7 @@
 #include "server/role.h"
 #include "server/server_int.h"
 #include "server/start_advice.h"
+#include "snap/marker.h"
 
 /* --- the end of everything ----------------------------------------------------------------------------- */
 
@@ -267,6 +268,7 @@ static int load_credentials(struct server *s, struct errmsg *em)
 static int prepare(struct server *s, struct errmsg *em)
 {
     int rc = server__start_advice(START_DATA, datadir_check_restored(&s->dir, s->disk, em), em);
+    if (rc == 0) rc = snap_markers_check(s->disk, s->dir.member, em);
     if (rc == 0) rc = server__tracing_start(s, em);
     (void)proc_raise_fd_limit();
     if (rc == 0) rc = server__start_advice(START_FILE, load_credentials(s, em), em);

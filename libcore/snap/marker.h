@@ -1,6 +1,7 @@
 /* Markers are the small files that this implementation adds to DATADIR/member
  * (doc/formats/snap.md). The table in snap_marker.c lists each marker's name, durability, and the
- * events that remove it. The header named beside each marker below defines the content.
+ * events that remove it. The header named beside each marker below defines the content,
+ * and all follow base/small_file.h.
  *
  * `member_dir` is the path of DATADIR/member. The functions borrow their arguments, and block.
  *
@@ -45,6 +46,14 @@ bool snap_marker_exists(const struct disk *d, const char *member_dir, enum snap_
 /* Reads up to `cap` bytes, and returns the number read. Errors: also E_NOENT, without a message. */
 int snap_marker_read(const struct disk *d, const char *member_dir, enum snap_marker m, void *out,
                      size_t cap, struct errmsg *em);
+
+/* The same for a marker whose known content is one line. Later lines are not counted. */
+int snap_marker_read_line(const struct disk *d, const char *member_dir, enum snap_marker m,
+                          char *out, size_t cap, struct errmsg *em);
+
+/* Checks that no durable marker has a higher format, before anything reads or removes one. Whether
+ * a marker can be read is left to its reader. Errors: only E_UNSUPPORTED. */
+int snap_markers_check(const struct disk *d, const char *member_dir, struct errmsg *em);
 
 /* Creates or replaces the marker atomically, with the same owner as `member_dir`. After an error,
  * the file has either the old or the new content. A marker that is not durable is not synced, and

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/small_file.h"
 #include "snap/marker.h"
 #include "wal/wal_fs.h"
 
@@ -73,6 +74,28 @@ int snap_marker_read(const struct disk *d, const char *member_dir, enum snap_mar
         d->close(d->arg, file);
     }
     return rc < 0 ? wal_fs_fail(em, rc, "read", path.text) : (int)got;
+}
+
+int snap_marker_read_line(const struct disk *d, const char *member_dir, enum snap_marker m,
+                          char *out, size_t cap, struct errmsg *em)
+{
+    const int got = snap_marker_read(d, member_dir, m, out, cap, em);
+    return got < 0 ? got : (int)small_file_line(bytes_of(out, (size_t)got)).len;
+}
+
+/* The reader of a hint takes a higher format for damage, and does without the hint. */
+int snap_markers_check(const struct disk *d, const char *member_dir, struct errmsg *em)
+{
+    int rc = 0;
+    for (enum snap_marker m = 0; m < SNAP_MARKERS && rc == 0; m++) {
+        uint8_t head[SMALL_FILE_HEAD_BYTES];
+        struct wal_path path;
+        if (MARKERS[m].durability == HINT) continue;
+        const int got = snap_marker_read(d, member_dir, m, head, sizeof head, NULL);
+        if (got > 0 && wal_fs_join(member_dir, MARKERS[m].name, &path, NULL) == 0)
+            rc = small_file_check(bytes_of(head, (size_t)got), path.text, em);
+    }
+    return rc;
 }
 
 /* Different threads write different markers, so each has its own temporary name. The next write

@@ -21,11 +21,12 @@ static const char *const DIVERGENCE_LINES[] = {[SNAP_NOT_DIVERGED] = "",
                                                [SNAP_DIVERGED_LINEAGE] = "history\n",
                                                [SNAP_DIVERGED_REFOUNDED] = "refounded\n"};
 
-/* Fills `line`, which begins zeroed. */
 static int read_line(const struct disk *d, const char *dir, enum snap_marker m,
                      char line[LINE_BYTES_MAX])
 {
-    return snap_marker_read(d, dir, m, line, LINE_BYTES_MAX - 1, NULL);
+    const int got = snap_marker_read_line(d, dir, m, line, LINE_BYTES_MAX - 1, NULL);
+    line[got < 0 ? 0 : got] = '\0';
+    return got;
 }
 
 /* An empty line removes the file. */

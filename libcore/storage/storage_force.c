@@ -59,10 +59,10 @@ enum last_start { LAST_UNKNOWN, LAST_PLAIN, LAST_FORCED };
 static enum last_start read_last_start(const struct storage *s)
 {
     char first = 0;
-    const int len =
-        snap_marker_read(s->opts->disk, s->dir->member, SNAP_MARKER_LAST_START, &first, 1, NULL);
+    const int len = snap_marker_read_line(s->opts->disk, s->dir->member, SNAP_MARKER_LAST_START,
+                                          &first, 1, NULL);
     if (len < 0) return LAST_UNKNOWN;
-    return len == 0 ? LAST_PLAIN : LAST_FORCED;
+    return len == 0 || first == '\n' ? LAST_PLAIN : LAST_FORCED;
 }
 
 /* Returns true for a change of members after the bootstrap, whose entries have term 1. */

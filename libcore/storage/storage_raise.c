@@ -47,8 +47,8 @@ int storage_raise_read(const struct storage *s, struct storage_raise *out, struc
     char text[MARKER_BYTES + 1];
     uint64_t index = 0;
     uint64_t revision = 0;
-    const int got =
-        snap_marker_read(s->opts->disk, s->dir->member, SNAP_MARKER_RAISE, text, sizeof text, em);
+    const int got = snap_marker_read_line(s->opts->disk, s->dir->member, SNAP_MARKER_RAISE, text,
+                                          sizeof text, em);
     if (got < 0 && got != E_NOENT) return got;
     const bool valid =
         got == MARKER_BYTES && text_parse_uint(bytes_of(text, DIGITS), 10, &index, NULL) == 0 &&

@@ -61,7 +61,7 @@ int storage_read_ticket(const struct storage *s, struct health_ticket *out, stru
 {
     const struct disk *d = s->opts->disk;
     char text[TICKET_BYTES_MAX];
-    int got = snap_marker_read(d, s->dir->member, SNAP_MARKER_REJOIN, text, sizeof text, em);
+    int got = snap_marker_read_line(d, s->dir->member, SNAP_MARKER_REJOIN, text, sizeof text, em);
     if (got < 0) return got;
     int rc = storage_sync_dirs(d, s->dir->member, SIZE_MAX, em);
     if (rc == 0) *out = parse_ticket(bytes_of(text, (size_t)got));

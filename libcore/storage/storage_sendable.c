@@ -139,8 +139,8 @@ raft_index storage_sendable_hazard(const struct storage_sendable *h,
 static bool read_floor(const struct storage *s, raft_index *out)
 {
     char text[FLOOR_DIGITS + 2];
-    int got = snap_marker_read(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR, text,
-                               sizeof text, NULL);
+    int got = snap_marker_read_line(s->opts->disk, s->dir->member, SNAP_MARKER_LOG_FLOOR, text,
+                                    sizeof text, NULL);
     return got == FLOOR_DIGITS + 1 &&
            text_parse_uint(bytes_of(text, FLOOR_DIGITS), 10, out, NULL) == 0;
 }

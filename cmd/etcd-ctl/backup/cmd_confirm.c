@@ -23,13 +23,11 @@ static int read_receipt(const char *given, struct backup_receipt *out, struct er
     buf_init(&text, &os_heap, BACKUP_RECEIPT_BYTES_MAX);
     int rc = strcmp(given, "-") == 0 ? file_read_fd(STDIN_FILENO, &text, em)
                                      : file_read_all(d, path, &text, em);
-    if (rc == 0) {
-        rc = backup_receipt_parse(buf_bytes(&text), out);
-        if (rc < 0) errmsg_set(em, "%s is not a valid " BACKUP_RECEIPT_NAME, path);
-    }
+    if (rc == 0) rc = backup_receipt_parse(buf_bytes(&text), path, out, em);
     buf_deinit(&text);
     if (rc == 0) return CLI_OK;
-    errmsg_advise(em, rc, "name the --output-dir of `snapshot restore --all`");
+    if (rc != E_UNSUPPORTED)
+        errmsg_advise(em, rc, "name the --output-dir of `snapshot restore --all`");
     return CLI_ERROR;
 }
 

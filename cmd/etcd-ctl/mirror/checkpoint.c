@@ -5,13 +5,13 @@
  * and so sees the deletions that came after it.
  *
  * FILE.lineage has the lineages of the source and the destination, in hexadecimal, and in a second
- * line the last event (follow/mark.h). It is a file of its own because earlier releases reject a
- * checkpoint with an unknown member. */
+ * line the last event (follow/mark.h). It is a file of its own because 0.8.0 rejects a
+ * checkpoint with an unknown member. Both files follow base/small_file.h. */
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 
-#include "base/json.h"
+#include "base/small_file.h"
 #include "base/text.h"
 #include "mirror.h"
 #include "os/disk.h"
@@ -71,17 +71,19 @@ int mirror_save_lineages(struct mirror *m)
 
 /* A lineage that is absent or damaged stays unknown. A file that has outlasted its checkpoint does
  * not count, and the next save replaces it. */
-static void load_lineages(struct mirror *m, struct buf *text)
+static int load_lineages(struct mirror *m, struct buf *text)
 {
     struct mirror_lineages *l = &m->saved_lineages;
     buf_reset(text);
-    if (file_read_all(os_disk(), lineage_path(m).text, text, NULL) < 0 || text->len <= 2 * DIGITS)
-        return;
+    if (file_read_all(os_disk(), lineage_path(m).text, text, NULL) < 0) return 0;
+    const int rc = small_file_check(buf_bytes(text), lineage_path(m).text, m->em);
+    if (rc < 0 || text->len <= 2 * DIGITS) return rc;
     (void)text_parse_uint(bytes_of(text->data, DIGITS), 16, &l->source, NULL);
     (void)text_parse_uint(bytes_of(text->data + DIGITS + 1, DIGITS), 16, &l->dest, NULL);
-    if (m->saved == 0) return;
+    if (m->saved == 0) return 0;
     m->lineages = *l;
     follow_mark_get(buf_bytes(text), &m->mark);
+    return 0;
 }
 
 int mirror_save(struct mirror *m)
@@ -99,30 +101,18 @@ int mirror_save(struct mirror *m)
     return m->mark_is_unsaved ? write_lineages(m) : mirror_save_lineages(m);
 }
 
-/* The members from CLUSTER on are strings, and identify the mirror. Only 0.8.0 wrote WENT_BACK,
- * which is ignored. */
-enum { REVISION, COPYING, WENT_BACK, CLUSTER, DEST_CLUSTER, PREFIX, DEST_PREFIX, MEMBERS };
+/* The members from CLUSTER on are strings, and identify the mirror. */
+enum { REVISION, COPYING, CLUSTER, DEST_CLUSTER, PREFIX, DEST_PREFIX, MEMBERS };
 
-/* Reads the members in any layout and order, since people edit the file with tools such as jq.
- * Returns false for any other text. */
-static bool read_members(struct bytes text, struct json_token out[MEMBERS])
+/* Fills `arg`, which has a token for each of MEMBERS. */
+static void read_member(void *arg, struct bytes key, const struct json_token *value)
 {
-    static const char *const NAMES[MEMBERS] = {
-        "revision",        "copying",    "source_went_back", "cluster_id",
-        "dest_cluster_id", "prefix_b64", "dest_prefix_b64"};
-    struct json_reader json;
-    struct json_token t;
-    json_init(&json, text_trim(text));
-    if (json_next(&json, &t) < 0 || t.kind != JSON_OBJECT) return false;
-    while (json_next(&json, &t) == 0 && t.kind == JSON_KEY) {
-        size_t i = 0;
-        while (i < MEMBERS && !bytes_eq(t.text, bytes_str(NAMES[i])))
-            i++;
-        if (i == MEMBERS || json_next(&json, &out[i]) < 0) return false;
-        if (out[i].kind != (i == REVISION ? JSON_NUMBER : i < CLUSTER ? JSON_BOOL : JSON_STRING))
-            return false;
+    static const char *const NAMES[MEMBERS] = {"revision",        "copying",    "cluster_id",
+                                               "dest_cluster_id", "prefix_b64", "dest_prefix_b64"};
+    struct json_token *out = arg;
+    for (size_t i = 0; i < MEMBERS; i++) {
+        if (bytes_eq(key, bytes_str(NAMES[i]))) out[i] = *value;
     }
-    return t.kind == JSON_OBJECT_END && json_next(&json, &t) == 0;
 }
 
 static bool decode_position(struct mirror *m, const struct json_token t[MEMBERS])
@@ -140,7 +130,7 @@ static bool decode_position(struct mirror *m, const struct json_token t[MEMBERS]
 static bool is_same_mirror(const struct json_token t[MEMBERS], struct bytes own)
 {
     struct json_token wanted[MEMBERS] = {0};
-    bool same = read_members(own, wanted);
+    bool same = small_file_members(own, "", read_member, wanted, NULL) == 0;
     for (size_t i = CLUSTER; i < MEMBERS; i++)
         same = same && t[i].kind == JSON_STRING && bytes_eq(t[i].text, wanted[i].text);
     return same;
@@ -151,9 +141,12 @@ static int decode(struct mirror *m, struct bytes text)
     const char *cause = NULL;
     struct json_token t[MEMBERS] = {0};
     struct buf own;
+    int rc =
+        small_file_members(text_trim(text), cli_text(m->v->checkpoint_file), read_member, t, m->em);
+    if (rc == E_UNSUPPORTED) return rc;
+    const bool parsed = rc == 0 && decode_position(m, t);
     buf_init(&own, &os_heap, FILE_BYTES_MAX);
-    bool parsed = read_members(text, t) && decode_position(m, t);
-    int rc = encode(m, &own);
+    rc = encode(m, &own);
     if (!parsed) {
         cause = "is not a checkpoint of make-mirror";
     } else if (rc == 0 && !is_same_mirror(t, buf_bytes(&own))) {
@@ -173,7 +166,7 @@ int mirror_load(struct mirror *m)
     int rc = file_read_all(os_disk(), cli_text(m->v->checkpoint_file), &text, &why);
     if (rc < 0 && rc != E_NOENT) *m->em = why;
     if (rc == 0) rc = decode(m, buf_bytes(&text));
-    load_lineages(m, &text);
+    if (rc == 0 || rc == E_NOENT) rc = load_lineages(m, &text);
     buf_deinit(&text);
-    return rc == E_NOENT ? 0 : rc;
+    return rc;
 }

@@ -146,6 +146,7 @@ int offline_dir_open(struct offline_dir *d, const struct offline_opts *o, const 
                   snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_EMPTIED);
     d->rejoining = snap_marker_exists(o->disk, d->paths.member, SNAP_MARKER_REJOIN);
     int rc = datadir_check_restored(&d->paths, o->disk, em);
+    if (rc == 0) rc = snap_markers_check(o->disk, d->paths.member, em);
     if (rc == 0 && use != OFFLINE_DIR_REWRITE) rc = find_store(d, em);
     if (rc == 0) rc = open_store(d, use, em);
     if (rc < 0) return rc;

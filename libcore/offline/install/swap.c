@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/err.h"
+#include "base/small_file.h"
 #include "os/file_util.h"
 #include "os/nocow.h"
 #include "os/owner.h"
@@ -291,12 +292,20 @@ static int write_journal(const struct offline_swap *s, struct journal j, struct 
                              em);
 }
 
+/* A path may hold newlines itself. */
+static bool begins_with_line(const char *text, const char *line)
+{
+    const size_t len = strlen(line);
+    return strncmp(text, line, len) == 0 && (text[len] == '\0' || text[len] == '\n');
+}
+
 static int read_journal(const struct offline_swap *s, struct journal *j, struct errmsg *em)
 {
     const struct wal_path path = join(s->marker.text, JOURNAL);
     struct buf line;
     buf_init(&line, s->alloc, (size_t)2 * WAL_PATH_BYTES_MAX);
     int rc = file_read_all(s->disk, path.text, &line, em);
+    if (rc == 0) rc = small_file_check(buf_bytes(&line), path.text, em);
     if (rc == 0) rc = buf_put_u8(&line, 0);
     if (rc == 0) {
         char *rest = (char *)line.data;
@@ -304,7 +313,7 @@ static int read_journal(const struct offline_swap *s, struct journal *j, struct 
         j->from = (unsigned)strtoul(rest, &rest, 10);
         j->aside = (unsigned)strtoul(rest, &rest, 10);
         rest += *rest == ' ';
-        if (j->aside == 0 || strcmp(rest, journal_wal(s).text) != 0) {
+        if (j->aside == 0 || !begins_with_line(rest, journal_wal(s).text)) {
             errmsg_set(em,
                        "an installation into %s was interrupted, and had the WAL in %s; repeat it "
                        "with the same directories",

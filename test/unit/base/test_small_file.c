@@ -13,8 +13,8 @@ static struct errmsg em;
 
 static void only_a_higher_format_in_the_first_line_is_refused(void **state)
 {
-    static const char *const known[] = {"", "data\n", "format 1\n", "format ", "format two\n",
-                                        "data\nformat 2\n"};
+    static const char *const known[] = {"",        "data\n",       "format 1\n",
+                                        "format ", "format two\n", "data\nformat 2\n"};
     for (size_t i = 0; i < sizeof known / sizeof *known; i++)
         assert_int_equal(small_file_check(bytes_str(known[i]), "f", &em), 0);
     assert_int_equal(small_file_check(bytes_str("format 2\ndata\n"), "f", &em), E_UNSUPPORTED);

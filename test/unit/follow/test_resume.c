@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <sys/stat.h>
 
 #include <cmocka.h>
@@ -103,6 +104,17 @@ static void other_text_is_refused(void **state)
     }
 }
 
+static void an_identity_may_have_more_lines_but_no_higher_format(void **state)
+{
+    struct world *w = *state;
+    FILE *file = fopen(w->identity, "a");
+    assert_true(fputs("a later field\n", file) >= 0 && fclose(file) == 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_true(w->r.lineage == CLUSTER.lineage && w->r.mark.revision == 8);
+    write_file(w->identity, "format 2\n");
+    assert_int_equal(load(w, "key"), E_UNSUPPORTED);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -112,6 +124,7 @@ int main(void)
         CASE(the_event_of_other_keys_is_not_checked),
         CASE(a_number_from_a_script_has_no_identity),
         CASE(other_text_is_refused),
+        CASE(an_identity_may_have_more_lines_but_no_higher_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -132,10 +132,37 @@ static void an_event_removes_only_its_markers(void **state)
     assert_true(simdisk_exists(*state, "m/rejoin"));
 }
 
+static void later_lines_are_skipped(void **state)
+{
+    const struct disk *d = simdisk_face(*state);
+    char text[128] = "";
+    assert_int_equal(snap_lineage_write(d, "m", (struct snap_lineage){1, 2}, NULL), 0);
+    const int len = snap_marker_read(d, "m", SNAP_MARKER_LINEAGE, text, sizeof text, NULL);
+    memset(text + len, 'x', sizeof text - 1 - (size_t)len);
+    simdisk_put_file(*state, "m/history", bytes_str(text));
+    simdisk_put_file(*state, "m/diverged", bytes_str("refounded\nlater\n"));
+    assert_int_equal(snap_markers_check(d, "m", NULL), 0);
+    assert_int_equal(snap_lineage_read(d, "m").branch, 2);
+    assert_int_equal(snap_divergence_read(d, "m"), SNAP_DIVERGED_REFOUNDED);
+}
+
+static void a_higher_format_is_refused_unless_the_marker_is_a_hint(void **state)
+{
+    const struct disk *d = simdisk_face(*state);
+    struct errmsg em;
+    simdisk_put_file(*state, "m/scrub", bytes_str("format 2\n"));
+    assert_int_equal(snap_markers_check(d, "m", &em), 0);
+    simdisk_put_file(*state, "m/emptied", bytes_str("format 2\n"));
+    assert_int_equal(snap_markers_check(d, "m", &em), E_UNSUPPORTED);
+    assert_string_equal(em.text, "m/emptied has format 2; use a later release");
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {T(both_are_written_and_removed),
+                                       T(later_lines_are_skipped),
+                                       T(a_higher_format_is_refused_unless_the_marker_is_a_hint),
                                        T(a_failed_write_leaves_a_whole_marker),
                                        T(only_hints_are_overwritten_on_a_full_disk),
                                        T(only_hints_are_lost_with_the_power),

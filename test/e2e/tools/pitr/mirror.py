@@ -266,11 +266,11 @@ def delete_extra_checks_its_prefix(folder):
 
 
 def a_dry_run_writes_nothing(folder):
-    """It fails where the mirror would, and takes a checkpoint of 0.8.0."""
+    """It fails where the mirror would, and skips unknown members of a checkpoint."""
     p = Pair(folder)
     fill(p.source, {b"a": "1", b"b": "2"})
     p.once(p.checkpoint)
-    p.edit_checkpoint(source_went_back=True)
+    p.edit_checkpoint(source_went_back=True, later={"revision": 99})
     p.source.ctl("del", "a")
     put(p.source, "c")
     before, command = (p.saved(), revision(p.dest)), p.command("--dry-run")
@@ -343,7 +343,13 @@ def refusals_write_nothing(folder):
     p.once("--prefix=p/", p.checkpoint)
     put(p.source, "p/b")
     refused(1, "other clusters or prefixes", *p.command(p.checkpoint))
-    p.edit_checkpoint(revision=99)
+    with open(f"{p.file}.lineage", "w") as file:
+        file.write("format 2\n")
+    refused(1, ".lineage has format 2", *p.command("--prefix=p/", p.checkpoint))
+    os.unlink(f"{p.file}.lineage")
+    p.edit_checkpoint(format=2)
+    refused(1, f"{p.file} has format 2", *p.command("--prefix=p/", p.checkpoint))
+    p.edit_checkpoint(format=1, revision=99)
     refused(1, "the source is only at 3", *p.command("--prefix=p/", p.checkpoint))
     p.edit_checkpoint(revision="text")
     refused(1, "is not a checkpoint", *p.command("--prefix=p/", p.checkpoint))

@@ -94,6 +94,11 @@ txn() { printf '%s\n' '' "$@" '' '' | etcd-ctl txn >/dev/null; }
     txn 'del list/b' 'put list/c 1'
     etcd-ctl export list/ --dir out --sync
     assert_equal "$(tr '\0' ' ' <out/.etcd-export.list)" "Plist/ +b ! -b +c "
+    printf 'zlater\0' >>out/.etcd-export.list
+    etcd-ctl export list/ --dir out --sync
+    mkdir later && echo format 2 >later/.etcd-export.list
+    run -1 etcd-ctl export list/ --dir later --sync
+    assert_output --partial "has format 2"
     touch outside
     printf '+../outside\0' >>out/.etcd-export.list
     run -1 etcd-ctl export list/ --dir out --sync
