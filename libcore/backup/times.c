@@ -41,7 +41,7 @@ static bool decode(const uint8_t in[RECORD_BYTES], struct backup_sighting *s)
     return s->first > 0;
 }
 
-/* The CRC is inverted, so that earlier releases skip the record. */
+/* The CRC is inverted, which tells the record from a sighting. */
 static void encode_check(struct backup_check c, uint8_t out[RECORD_BYTES])
 {
     /* decode_check() would skip a record of another kind. */

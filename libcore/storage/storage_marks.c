@@ -120,8 +120,6 @@ int storage_open_marks(const struct storage *s, const struct storage_loaded *sto
     return 0;
 }
 
-/* Earlier releases would read an unknown word in member/diverged as other data, or delete the file.
- * They leave member/emptied alone. */
 int storage_save_marks(const struct storage *s, struct health_marks marks, struct errmsg *em)
 {
     const struct disk *d = s->opts->disk;

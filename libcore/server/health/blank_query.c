@@ -1,5 +1,5 @@
 /* Carries out the questions of a blank member (node_raft_next_question()). GET /members answers
- * them, so upstream's members and earlier releases can answer too. */
+ * them, so upstream's members can answer too. */
 #include "health/verdict.h"
 #include "node/node_health.h"
 #include "server/cluster/peer_call.h"
