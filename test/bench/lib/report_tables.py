@@ -41,13 +41,14 @@ def small(f):
 
 
 def kubernetes(f):
-    yield "", "one member", "ratio", "three members", "ratio"
+    rows = ("1 member", "3 members", "1 member, encrypted")
+    yield "", "one member", "ratio", "three members", "ratio", "one member, encrypted", "ratio"
     for label, figure in (("CPU per write, µs", "cpu_us"), ("Peak memory, MiB", "anon_peak_mib"),
                           ("Written per write, kB", "device_kb"), ("Store, MB", "store_mb"),
                           ("List by pages, ms", "list_pages_ms"),
                           ("List by RangeStream, ms", "list_stream_ms"),
                           ("List with `keys_only`, ms", "list_keys_only_ms")):
-        yield label, *with_ratio(f, "1 member", figure), *with_ratio(f, "3 members", figure)
+        yield label, *(cell for row in rows for cell in with_ratio(f, row, figure))
 
 
 def rate(f):
@@ -185,7 +186,7 @@ TABLES = {
     "volumes": ({"volumes": {"BENCH_ROWS": VOLUMES_SHOWN}}, volumes),
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
                "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
-    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "members?$", "BENCH_ROUNDS": "3",
+    "kubernetes": ({"kubernetes": {"BENCH_ROWS": "^1 member|members$", "BENCH_ROUNDS": "3",
                                    "KUBE_SECONDS": "45"}}, kubernetes),
     "rate": ({"kubernetes-rate": {}}, rate),
     "large": ({"kubernetes-large": {}}, large),
