@@ -96,6 +96,25 @@ def old_data_never_serves(folder: str) -> None:
         r.expect("saved", 1)
 
 
+def empty_pods_join_a_forced_survivor(folder: str) -> None:
+    with release(folder) as r:
+        r.kill()
+        for pod in r.pods[::2]:
+            pod.wipe()
+        r.start()
+        r.await_log("no_leader", *r.pods[::2])
+        survivor = r.pods[1]
+        survivor.kill()
+        survivor.command.append("--force-new-cluster")
+        survivor.start()
+        wait(survivor.value, "a response")
+        survivor.kill()
+        survivor.command.pop()
+        survivor.start()
+        await_voters(r)
+        r.expect("old", 0)
+
+
 def a_restore_waits_for_the_roll(folder: str) -> None:
     with release(folder, size=1) as r:
         r.resize(3)
@@ -147,6 +166,7 @@ def register(tap: Tap) -> None:
                       a_growth_resumes, size, text, victim)
     tap.long_case("pods: a raise cures a rollback", a_raise_cures_a_rollback)
     tap.case("pods: data from before a restore never serves", old_data_never_serves)
+    tap.long_case("pods: empty pods join a forced survivor", empty_pods_join_a_forced_survivor)
     tap.long_case("pods: a restore waits for the roll", a_restore_waits_for_the_roll)
     tap.long_case("pods: a majority starts by the mark", a_majority_starts_by_the_mark)
     tap.case("pods: a consent works once for one member", a_consent_works_once, 1)
