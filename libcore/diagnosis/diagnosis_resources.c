@@ -116,15 +116,6 @@ static void judge_reason(struct diagnosis *d, const struct diagnosis_member *p, 
                     name);
 }
 
-/* Releases that do not repair their store have only the counter. */
-static bool has_damage(const struct diagnosis_member *p)
-{
-    struct prom_sample gauge;
-    size_t at = 0;
-    if (prom_next(p->metrics, "etcd_mvcc_db_damaged", &at, &gauge)) return gauge.value > 0;
-    return prom_sum(p->metrics, "etcd_mvcc_db_damaged_reads_total", "") > 0;
-}
-
 void diagnosis__condition(struct diagnosis *d)
 {
     const size_t prefix_len = strlen(HEALTH_REASON_PREFIX);
@@ -139,7 +130,8 @@ void diagnosis__condition(struct diagnosis *d)
             diagnosis__find(d, DIAGNOSIS_WARNING, p, "save a backup, and check its disk",
                             "a segment of its WAL is damaged, so it may not start again");
         }
-        if (has_damage(p) && !diagnosis_has_reason(p, HEALTH_STORE_DAMAGED)) {
+        if (prom_sum(p->metrics, "etcd_mvcc_db_damaged", "") > 0 &&
+            !diagnosis_has_reason(p, HEALTH_STORE_DAMAGED)) {
             diagnosis__find(
                 d, DIAGNOSIS_BROKEN, p,
                 "if other members serve, replace this one; otherwise " HEALTH_SOLE_DAMAGE_ADVICE,

@@ -43,7 +43,7 @@ static void a_condition_is_broken_if_it_fails_probes(void **state)
          .m = {[0] = {.metrics = "etcd_server_scrub_wal_damaged 1\n"}},
          .findings = {"warning m1: its WAL is damaged"}},
         {.name = "store",
-         .m = {[0] = {.metrics = "etcd_mvcc_db_damaged_reads_total 1\n"}},
+         .m = {[0] = {.metrics = "etcd_mvcc_db_damaged 1\n"}},
          .findings = {"broken m1: its store is damaged"}},
         {.name = "repaired",
          .m = {[0] = {.metrics = "etcd_mvcc_db_damaged_reads_total 1\n"
