@@ -129,8 +129,6 @@ def the_service_lists_the_pods_ports(_folder: str) -> None:
 def wrong_values_are_refused(_folder):
     for value, text in (("tls.existingSecret=,jobs.omitSetup=true", "set tls.existingSecret"),
                         ("members=2", "members"), ("restore.number=1", "set restore.file"),
-                        ("restore.number=1,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
-                        ("auth.existingSecret=a,image.tag=3.7.1-c." + "0.7.0", "needs the image"),
                         ("restore.number=1,restore.file=a,restore.fetch.image=b", "only one"),
                         ("restore.number=1,restore.file=a,restore.empty=true", "only one"),
                         ("tls.clients=plain", "clients"), ("backup.upload.name=a", "upload"),

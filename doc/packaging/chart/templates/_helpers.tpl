@@ -63,11 +63,6 @@ lacks may be missing, and must then mean its default.
 {{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
-{{/* Not empty if image.tag names a release that lacks --pod-dir, --root-password-file and `etcd pod`. */}}
-{{- define "etcd.hasOldImage" -}}
-{{ if regexMatch "-c\\.0\\.[0-7]\\.[0-9]+($|@)" .Values.image.tag }}true{{ end }}
-{{- end }}
-
 {{- define "etcd.releaseLabels" -}}
 app.kubernetes.io/name: {{ include "etcd.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

@@ -5,9 +5,6 @@ doc/decisions/restore.md has the design.
 {{- if (.Values.restore).number }}
 {{- $name := include "etcd.fullname" . }}
 {{- $restore := .Values.restore }}
-{{- if include "etcd.hasOldImage" . }}
-{{- fail "restore.number needs the image of release 0.8.0 or later; remove image.tag" }}
-{{- end }}
 {{- $fetches := ($restore.fetch).image }}
 {{- if ne (list $fetches $restore.file $restore.empty | compact | len) 1 }}
 {{- fail "set restore.file to the name of a backup, or restore.fetch, or restore.empty, but only one; \"\" in restore.file or restore.fetch.image, or false in restore.empty, removes that of an earlier restore" }}

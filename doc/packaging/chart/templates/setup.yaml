@@ -6,9 +6,9 @@ writes the mark, which keeps empty pods from bootstrapping a cluster in the plac
 {{- $name := include "etcd.fullname" . }}
 {{- $blind := not (include "etcd.seesCluster" .) }}
 {{- $issues := and $blind (not .Values.tls.existingSecret) }}
-{{- $allowed := not (or (.Values.jobs).omitSetup (include "etcd.hasOldImage" .)) }}
+{{- $allowed := not (.Values.jobs).omitSetup }}
 {{- if and $issues (not $allowed) }}
-{{- fail "set tls.existingSecret: under helm template and Argo CD only the setup job can make the certificates, and jobs.omitSetup or an old image.tag leaves it out" }}
+{{- fail "set tls.existingSecret: under helm template and Argo CD only the setup job can make the certificates, and jobs.omitSetup leaves it out" }}
 {{- end }}
 {{- if $allowed }}
 apiVersion: v1

@@ -118,7 +118,6 @@ spec:
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # Not flags, so that an earlier release starts too.
             - {name: ETCD_POD_DIR, value: /etc/etcd-pod}
             - {name: ETCDCTL_DEFAULT_CONTEXT, value: /etc/etcd-pod/etcdctl.env}
             {{- range $variable, $value := $settings }}
@@ -145,9 +144,6 @@ spec:
             {{- end }}
             {{- end }}
             {{- if $auth.existingSecret }}
-            {{- if include "etcd.hasOldImage" . }}
-            {{- fail "auth.existingSecret needs the image of release 0.8.0 or later; remove image.tag" }}
-            {{- end }}
             - --root-password-file=/etc/etcd-auth/password
             {{- end }}
             {{- if $jwt.existingSecret }}
