@@ -9,5 +9,5 @@ sanitized_LONG_NEEDS = tsan-server
 
 # Some cases of `cluster`, which the long run sanitizes as a whole.
 sanitized_MORE_JOBS = $(if $(filter cluster,$(SANITIZED_SUITES)),,\
-    $(foreach c,catch-up: life: peer.port: learners:,\
+    $(foreach c,catch-up: serving: peer.port: learners:,\
         sanitized="CASE='$(subst ., ,$(c))' $(ASAN_ENV) $(cluster_DIR)/run"))

@@ -19,7 +19,7 @@ import vocabulary
 from cluster import upstream
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-EVERYDAY_JOBS = ("jobs", "transfer", "follow", "traps", "failover")
+EVERYDAY_JOBS = ("jobs", "transfer", "follow", "easy_mistakes", "failover")
 
 tap = harness.Tap()
 # The bats files start etcd-ctl so often that the gate gives them the ordinary one.

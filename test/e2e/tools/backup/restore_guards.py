@@ -229,7 +229,7 @@ def a_damaged_store_is_not_a_wrong_path(folder):
 
 
 def add(tap):
-    add_cases(tap, "mishaps",
+    add_cases(tap, "restore guards",
               [forced_members_are_not_one_cluster, a_vote_is_not_forgotten,
                an_unreadable_member_may_be_running, an_undo_warns_of_the_falling_revision,
                the_printed_undo_is_right_on_every_machine,

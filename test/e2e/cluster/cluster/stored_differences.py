@@ -288,18 +288,20 @@ def upstream_follows_a_rejoin(folder, variable):
 
 
 def register(tap):
-    tap.case("harmless: a missing auth revision is hashed", a_missing_auth_revision_is_hashed)
-    tap.long_case("harmless: a missing auth revision is hashed as upstream's",
+    tap.case("stored differences: a missing auth revision is hashed",
+             a_missing_auth_revision_is_hashed)
+    tap.long_case("stored differences: a missing auth revision is hashed as upstream's",
                   a_missing_auth_revision_is_hashed, "ETCD_PEER")
     for case in (every_table_and_the_whole_hash_are_equal, a_put_that_only_we_keep_goes_to_upstream,
                  upstream_starts_on_what_a_kill_leaves, founders_disagree_on_blanks_around_a_name,
                  upstream_stores_a_hash_that_it_cannot_verify):
-        tap.long_case("harmless: " + case.__name__.replace("_", " "), case)
+        tap.long_case("stored differences: " + case.__name__.replace("_", " "), case)
     for variable, version in (("ETCD_PEER", "3.7"), ("ETCD_36", "3.6")):
         for case in (a_compaction_at_zero_raises_no_alarm, upstream_finishes_our_compaction,
                      upstream_takes_a_cluster_that_we_have_forced,
                      an_unknown_alarm_action_ends_only_its_proposer,
                      upstream_starts_on_short_segments, upstream_follows_a_rejoin,
                      upstream_applies_the_requests_that_only_we_make):
-            tap.long_case(f"harmless: beside {version}, {case.__name__.replace('_', ' ')}", case,
+            name = case.__name__.replace("_", " ")
+            tap.long_case(f"stored differences: beside {version}, {name}", case,
                           variable)

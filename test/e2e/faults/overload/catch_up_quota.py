@@ -122,9 +122,9 @@ def a_member_that_keeps_up_does_not_wait(folder: str) -> None:
 
 
 def register(tap):
-    tap.case("returning: a member that keeps up does not wait",
+    tap.case("catch up quota: a member that keeps up does not wait",
              a_member_that_keeps_up_does_not_wait)
-    name = "returning: a member raises no alarm"
+    name = "catch up quota: a member raises no alarm"
     tap.case(f"{name} at 16 MiB", a_returning_member_raises_no_alarm, 16 * MIB)
     for work in (a_backup, a_defragmentation, an_unread_range):
         tap.long_case(f"{name} during {work.__name__.replace('_', ' ')}",

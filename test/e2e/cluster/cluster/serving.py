@@ -184,18 +184,19 @@ def a_paused_leader_revokes_no_renewed_lease(folder):
 
 
 def register(tap):
-    tap.case("life: 2 members", sizes, 2)
+    tap.case("serving: 2 members", sizes, 2)
     for size in (3, 4, 5, 6, 7):
-        tap.long_case(f"life: {size} members", sizes, size)
-    tap.long_case("life: member and cluster IDs are upstream's", ids_are_upstreams)
-    tap.case("life: peers on unix sockets", peer_urls, "unix://{folder}/peer.sock")
-    tap.case("life: peers by name", peer_urls, "http://127.0.0.1:{port}", "http://localhost:{port}")
-    tap.long_case("life: peers on IPv6", peer_urls, "http://[::1]:{port}")
-    tap.case("life: followers serve every request", followers_serve_everything)
-    tap.case("life: what works without a leader", without_a_leader)
-    tap.long_case("life: requests time out without a leader", server_timeouts_without_a_leader)
-    tap.case("life: a stopping leader hands over", a_stopping_leader_hands_over)
-    tap.case("life: a stop without a leader ends renewals at once",
+        tap.long_case(f"serving: {size} members", sizes, size)
+    tap.long_case("serving: member and cluster IDs are upstream's", ids_are_upstreams)
+    tap.case("serving: peers on unix sockets", peer_urls, "unix://{folder}/peer.sock")
+    tap.case("serving: peers by name", peer_urls, "http://127.0.0.1:{port}",
+             "http://localhost:{port}")
+    tap.long_case("serving: peers on IPv6", peer_urls, "http://[::1]:{port}")
+    tap.case("serving: followers serve every request", followers_serve_everything)
+    tap.case("serving: what works without a leader", without_a_leader)
+    tap.long_case("serving: requests time out without a leader", server_timeouts_without_a_leader)
+    tap.case("serving: a stopping leader hands over", a_stopping_leader_hands_over)
+    tap.case("serving: a stop without a leader ends renewals at once",
              a_stop_without_a_leader_ends_renewals_at_once)
-    tap.long_case("life: a paused leader revokes no renewed lease",
+    tap.long_case("serving: a paused leader revokes no renewed lease",
                   a_paused_leader_revokes_no_renewed_lease)

@@ -161,4 +161,4 @@ def register(tap):
         del_names_only_its_own_flags,
         log_outputs_take_urls_and_rotation_makes_directories,
     ):
-        tap.case("surprises: " + case.__name__.replace("_", " "), case)
+        tap.case("ambiguous input: " + case.__name__.replace("_", " "), case)

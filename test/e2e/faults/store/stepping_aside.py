@@ -124,7 +124,7 @@ def auto_disarm_clears_the_alarm_of_a_restored_backup(folder):
 
 
 def register(tap):
-    tap.case("standing: restarted members clear the alarm of a dead one",
+    tap.case("stepping aside: restarted members clear the alarm of a dead one",
              restarted_members_clear_the_alarm_of_a_dead_one)
     for add, case, *arguments in (
         (tap.case, the_hash_of_a_diverged_member_is_not_given_or_used),
@@ -135,5 +135,5 @@ def register(tap):
         (tap.case, the_cause_of_an_alarm_survives_a_restart),
         (tap.case, auto_disarm_clears_the_alarm_of_a_restored_backup),
     ):
-        name = " ".join(["standing:", *case.__name__.split("_"), *map(str, arguments)])
+        name = " ".join(["stepping aside:", *case.__name__.split("_"), *map(str, arguments)])
         add(name, case, *arguments)

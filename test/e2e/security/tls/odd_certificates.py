@@ -79,7 +79,7 @@ def with_upstream(folder, case):
 def register(tap):
     mixed = (many_names, a_policy_notice_of_the_wrong_type, no_digital_signature_with_tls_12)
     for case in (a_name_with_a_final_dot, many_names_of_a_peer, *mixed):
-        name = f"unusual: {case.__name__.replace('_', ' ')}"
+        name = f"odd certificates: {case.__name__.replace('_', ' ')}"
         tap.case(name, case)
         if case in mixed:
             tap.long_case(f"{name}, with upstream on each side", with_upstream, case)

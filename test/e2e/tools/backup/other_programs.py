@@ -157,12 +157,13 @@ def members_of_upstream_that_differ_fail_the_backup(folder):
 
 
 def add(tap):
-    add_cases(tap, "others", [the_units_make_a_backup_that_restores, the_units_follow_a_wal_dir],
+    add_cases(tap, "other programs",
+              [the_units_make_a_backup_that_restores, the_units_follow_a_wal_dir],
               [the_cron_job_works_with_tls_and_a_login, backups_from_before_a_migration_are_pruned,
                a_container_without_a_shell_or_a_writable_tmp,
                members_of_upstream_that_differ_fail_the_backup])
     for variable, mixed in (("ETCD_PEER", False), ("ETCD_36", False), ("ETCD_PEER", True)):
-        tap.long_case(f"others: {variable} is saved and restores it{', mixed' * mixed}",
+        tap.long_case(f"other programs: {variable} is saved and restores it{', mixed' * mixed}",
                       upstream_is_saved_and_restores_it, variable, mixed)
-    tap.long_case("others: the cron job works with upstream",
+    tap.long_case("other programs: the cron job works with upstream",
                   the_cron_job_works_with_tls_and_a_login, "ETCD_PEER")

@@ -64,9 +64,9 @@ def a_watch_with_a_needless_password_stays(folder):
 def register(tap):
     for who, everyone in (("all members", True), ("a follower", False)):
         for pause_s in (PAUSE_S, LONG_PAUSE_S):
-            tap.long_case(f"hiccups: puts outlast a pause of {who} for {pause_s} s",
+            tap.long_case(f"short outages: puts outlast a pause of {who} for {pause_s} s",
                           puts_outlast_a_pause, everyone, pause_s)
-    tap.long_case("hiccups: leases with a password outlast an outage",
+    tap.long_case("short outages: leases with a password outlast an outage",
                   leases_with_a_password_outlast_an_outage)
-    tap.long_case("hiccups: a watch with a needless password stays",
+    tap.long_case("short outages: a watch with a needless password stays",
                   a_watch_with_a_needless_password_stays)

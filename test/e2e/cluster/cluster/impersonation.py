@@ -87,6 +87,6 @@ def a_copy_takes_no_place(folder):
 
 
 def register(tap):
-    tap.case("strangers: a web server removes nobody", a_web_server_removes_nobody)
-    tap.case("strangers: a copy takes no member's place", a_copy_takes_no_place)
-    tap.long_case("strangers: upstream reports a removal", upstream_reports_a_removal)
+    tap.case("impersonation: a web server removes nobody", a_web_server_removes_nobody)
+    tap.case("impersonation: a copy takes no member's place", a_copy_takes_no_place)
+    tap.long_case("impersonation: upstream reports a removal", upstream_reports_a_removal)
