@@ -55,6 +55,7 @@ int apply_new(const struct apply_config *config, const struct apply_start *start
     a->config = *config;
     a->shared_mvcc = config->mvcc;
     atomic_init(&a->store_bytes, 0);
+    atomic_init(&a->compacting, false);
     arena_init(&a->arena, config->alloc, APPLY_ARENA_BYTES_MAX);
     buf_init(&a->conf_json_next, config->alloc, CONF_JSON_BYTES_MAX);
     int rc = start_from(a, start);
@@ -150,10 +151,22 @@ uint64_t apply_store_bytes(const struct apply *a)
     return stored + mvcc_run_bytes(a->shared_mvcc);
 }
 
+void apply_set_compacting(struct apply *a, bool compacting)
+{
+    if (compacting != atomic_load(&a->compacting)) atomic_store(&a->compacting, compacting);
+}
+
+/* The flag is read first, so that the size is not from before the end of the compaction. */
 bool apply_quota_has_room(const struct apply *a, uint64_t cost)
 {
-    if (cost == 0 || a->config.quota_bytes < 0) return true;
+    if (cost == 0 || a->config.quota_bytes < 0 || atomic_load(&a->compacting)) return true;
     return apply_store_bytes(a) + cost < (uint64_t)apply_quota_bytes(a->config.quota_bytes);
+}
+
+bool apply_quota_is_half_used(const struct apply *a)
+{
+    const int64_t quota = apply_quota_bytes(a->config.quota_bytes);
+    return quota >= 0 && apply_store_bytes(a) >= (uint64_t)quota / 2;
 }
 
 const struct apply_counts *apply_counts(const struct apply *a)

@@ -190,12 +190,17 @@ const char *apply_kind_name(size_t kind);
 
 /* ---- quota: any thread ----------------------------------------------------------------------- */
 
-/* The store's size, told after every commit of the backend (struct backend_size.total_bytes). */
+/* The store's size, told after every commit of the backend (struct backend_size.in_use_bytes). */
 void apply_set_store_bytes(struct apply *a, uint64_t bytes);
 /* Size as quotas see it: the store plus what the runs hold. */
 uint64_t apply_store_bytes(const struct apply *a);
+/* While this is set, the size includes compacted history, and so every cost fits. The caller must
+ * meanwhile begin no entry on a store that is beyond its quota. */
+void apply_set_compacting(struct apply *a, bool compacting);
 /* Whether `cost` (apply/check.h) fits; a cost of 0 always does. What a proposer asks before it
  * proposes. */
 bool apply_quota_has_room(const struct apply *a, uint64_t cost);
+/* Returns true if the size is at least half of the quota. Nothing should then delay a compaction. */
+bool apply_quota_is_half_used(const struct apply *a);
 
 #endif

@@ -274,6 +274,7 @@ struct apply {
     struct errmsg em;         /* of a fatal end */
 
     atomic_uint_least64_t store_bytes;
+    atomic_bool compacting;
     struct log_limit denials;
     struct apply_counts counts;
 };

@@ -110,9 +110,6 @@ int backend_lmdb_lock_memory(struct backend_lmdb *b, struct errmsg *em);
 
 /* Read transactions that are open now. Any thread. */
 unsigned backend_lmdb_open_reads(const struct backend_lmdb *b);
-/* Returns true if a read of the present file has been open for two commits or more. The pages that
- * those have freed cannot be used again until it ends. Any thread. */
-bool backend_lmdb_has_old_reads(struct backend_lmdb *b);
 /* Returns the bytes that reads have decompressed since the store was opened. Any thread. */
 uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b);
 

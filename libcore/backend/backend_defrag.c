@@ -478,7 +478,7 @@ static int check_quota(const struct backend_defrag *d, struct errmsg *em)
     struct backend_size size = {0};
     const int rc = backend__size(d->b, &size);
     if (rc < 0) return failed(em, d->b->path, rc);
-    return backend_quota_check(&d->b->quota, size, backend_defrag_copy_bytes(d), em);
+    return backend_quota_check(&d->b->quota, size.in_use_bytes, backend_defrag_copy_bytes(d), em);
 }
 
 /* Gives back what `d` holds but the copy's file. */
@@ -538,9 +538,14 @@ void backend_defrag_drop(struct backend_defrag *d)
 uint64_t backend_defrag_copy_bytes(const struct backend_defrag *d)
 {
     MDB_envinfo info = {0};
+    MDB_txn *txn = NULL;
+    uint64_t pages = 0;
     ASSERT(d->phase == PHASE_DONE);
     (void)mdb_env_info(d->env, &info);
-    return ((uint64_t)info.me_last_pgno + 1) * WALK_PAGE_BYTES_MIN;
+    int rc = mdb_txn_begin(d->env, NULL, MDB_RDONLY, &txn);
+    if (rc == 0) rc = backend__count_used(txn, d->dbi, &pages);
+    if (txn != NULL) mdb_txn_abort(txn);
+    return (rc == 0 ? pages : (uint64_t)info.me_last_pgno + 1) * WALK_PAGE_BYTES_MIN;
 }
 
 unsigned backend_defrag_rounds(const struct backend_defrag *d)

@@ -58,7 +58,6 @@ struct backend_read {
     struct backend_read *next_taken; /* while the writer refreshes it */
     unsigned cursor_count;           /* open ones */
     atomic_bool open;                /* between begin and end, for counting */
-    _Atomic uint64_t txn_id;         /* of `txn` while it is open, for other threads */
     _Atomic uint64_t decompressed_bytes;
     /* By table. One block holds both, made on first use: most readers are never used. */
     struct backend_cursor **spare;
@@ -210,6 +209,8 @@ int backend__seek(struct backend_cursor *c, struct bytes key, struct bytes *k, s
 int backend__next(struct backend_cursor *c, struct bytes *k, struct bytes *v);
 
 int backend__size(void *arg, struct backend_size *out);
+/* Sets `*pages` to those that are not free in the state of `txn`. Returns an error of LMDB. */
+int backend__count_used(MDB_txn *txn, const MDB_dbi dbi[TABLE_COUNT], uint64_t *pages);
 /* The file was exchanged: transaction ids begin anew. */
 void backend__size_forget(struct backend_lmdb *b);
 

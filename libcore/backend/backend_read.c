@@ -198,7 +198,6 @@ static bool is_current(const struct backend_lmdb *b, const struct backend_read *
 
 static int opened(struct backend_read *r, struct backend_read **out)
 {
-    atomic_store_explicit(&r->txn_id, mdb_txn_id(r->txn), memory_order_relaxed);
     atomic_store_explicit(&r->open, true, memory_order_relaxed);
     *out = r;
     return 0;
@@ -250,20 +249,6 @@ unsigned backend_lmdb_open_reads(const struct backend_lmdb *b)
     for (unsigned i = 0; i < b->reader_count; i++)
         n += atomic_load_explicit(&b->readers[i].open, memory_order_relaxed);
     return n;
-}
-
-/* Every short read can be overtaken by one commit, so that is not counted. */
-bool backend_lmdb_has_old_reads(struct backend_lmdb *b)
-{
-    struct backend_read *now = NULL;
-    bool found = false;
-    if (backend__read_begin(b, &now, NULL) < 0) return false;
-    for (unsigned i = 0; i < b->reader_count && !found; i++) {
-        const struct backend_read *r = &b->readers[i];
-        found = r->open && r->env == now->env && r->txn_id + 1 < now->txn_id;
-    }
-    backend__read_end(now);
-    return found;
 }
 
 uint64_t backend_lmdb_decompressed_bytes(const struct backend_lmdb *b)

@@ -17,13 +17,13 @@ static int add_pages(MDB_txn *txn, MDB_dbi dbi, uint64_t *pages)
     return rc;
 }
 
-static int count_used(const struct backend_read *r, uint64_t *pages)
+int backend__count_used(MDB_txn *txn, const MDB_dbi dbi[TABLE_COUNT], uint64_t *pages)
 {
     *pages = META_PAGES;
-    int rc = add_pages(r->txn, BACKEND_FREE_DBI, pages);
-    if (rc == 0) rc = add_pages(r->txn, BACKEND_MAIN_DBI, pages);
+    int rc = add_pages(txn, BACKEND_FREE_DBI, pages);
+    if (rc == 0) rc = add_pages(txn, BACKEND_MAIN_DBI, pages);
     for (unsigned t = 0; rc == 0 && t < TABLE_COUNT; t++)
-        rc = add_pages(r->txn, r->store->dbi[t], pages);
+        rc = add_pages(txn, dbi[t], pages);
     return rc;
 }
 
@@ -57,7 +57,7 @@ static int measure(struct backend_read *r, uint64_t last_page, struct backend_si
     struct tally tally = {0};
     uint64_t used = 0;
     int rc = mdb_env_stat(r->env, &st);
-    if (rc == 0) rc = count_used(r, &used);
+    if (rc == 0) rc = backend__count_used(r->txn, r->store->dbi, &used);
     if (rc != 0) return backend__error(rc, "backend size", NULL);
     if (used > last_page + 1) return E_CORRUPT;
     if (backend__env_format(r->env) >= 2 && backend__read_tally(r, &tally) < 0) return E_CORRUPT;

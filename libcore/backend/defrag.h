@@ -83,7 +83,7 @@ bool backend_defrag_close_old(struct backend_lmdb *b);
 /* Gives up; no step may be under way. NULL is allowed. Thread: as backend_defrag_begin(). */
 void backend_defrag_drop(struct backend_defrag *d);
 
-/* Returns the size of the copy, after a 0 of step(). */
+/* Returns the size of the copy without its free pages, after a 0 of step(). */
 uint64_t backend_defrag_copy_bytes(const struct backend_defrag *d);
 
 /* Returns the number of rounds so far, for the log. */

@@ -19,14 +19,13 @@ static uint64_t stage(const struct backend_quota *q, uint64_t bytes)
     return bytes < first ? 0 : 1 + (bytes - first) / (step > 0 ? step : 1);
 }
 
-int backend_quota_check(const struct backend_quota *q, struct backend_size now, uint64_t copy_bytes,
+int backend_quota_check(const struct backend_quota *q, uint64_t bytes, uint64_t copy_bytes,
                         struct errmsg *em)
 {
-    const uint64_t counted = q->in_use ? now.in_use_bytes : now.total_bytes;
-    if (q->bytes == 0 || stage(q, copy_bytes) <= stage(q, counted)) return 0;
+    if (q->bytes == 0 || stage(q, copy_bytes) <= stage(q, bytes)) return 0;
     errmsg_set(em,
                "the store would grow from %" PRIu64 " to %" PRIu64 " bytes, more than its quota%s "
                "allows, and is left as it is; raise --quota-backend-bytes",
-               counted, copy_bytes, copy_bytes < q->bytes ? "'s reserve" : "");
+               bytes, copy_bytes, copy_bytes < q->bytes ? "'s reserve" : "");
     return E_TOOBIG;
 }

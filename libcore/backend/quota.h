@@ -5,22 +5,19 @@
 #ifndef BACKEND_QUOTA_H
 #define BACKEND_QUOTA_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/errmsg.h"
-#include "env/backend.h"
 
 /* All zeros is no quota. */
 struct backend_quota {
     uint64_t bytes;
     uint64_t reserve_bytes; /* its last part, in which some writes are refused */
-    bool in_use;            /* free pages do not count */
 };
 
 /* Checks that a member with a copy of `copy_bytes` accepts the writes that it accepts with a store
- * of size `now`. `em` may be NULL. Errors: E_TOOBIG. */
-int backend_quota_check(const struct backend_quota *q, struct backend_size now, uint64_t copy_bytes,
+ * of `bytes`. Both are without free pages. `em` may be NULL. Errors: E_TOOBIG. */
+int backend_quota_check(const struct backend_quota *q, uint64_t bytes, uint64_t copy_bytes,
                         struct errmsg *em);
 
 #endif

@@ -205,9 +205,7 @@ static const struct rule {
     /* The list ends at the first zero, which is --config-file. */
     enum config_id settings[RULE_SETTINGS_MAX];
 } RULES[] = {
-    {lacks_quota,
-     BECAUSE "there is no quota",
-     {CONFIG_quota_compaction, CONFIG_quota_reserve, CONFIG_quota_backend_in_use}},
+    {lacks_quota, BECAUSE "there is no quota", {CONFIG_quota_compaction, CONFIG_quota_reserve}},
     {lacks_retention, BECAUSE "--auto-compaction-retention is 0", {CONFIG_auto_compaction_mode}},
     {retains_a_duration,
      BECAUSE "--auto-compaction-retention is a duration, so compaction is periodic",

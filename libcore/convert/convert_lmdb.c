@@ -169,8 +169,7 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
 static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errmsg *em)
 {
     const struct backend_quota quota = {.bytes = c->quota_bytes};
-    const struct backend_size now = {.total_bytes = c->from->total_bytes};
-    return backend_quota_check(&quota, now, bytes, em);
+    return backend_quota_check(&quota, c->from->in_use_bytes, bytes, em);
 }
 
 static int fill(struct pusher *p, struct disk_file *file, struct backend_encoding encoding)

@@ -71,7 +71,7 @@ static int open_bbolt(struct convert_source *s, struct errmsg *em)
     int rc = bbolt_open(&bo, &s->bbolt, em);
     if (rc < 0) return rc;
     s->page_bytes = bbolt_info(s->bbolt)->page_bytes;
-    s->total_bytes = bbolt_info(s->bbolt)->total_bytes;
+    s->total_bytes = s->in_use_bytes = bbolt_info(s->bbolt)->total_bytes;
     s->face = bbolt_face(s->bbolt);
     return 0;
 }
@@ -89,6 +89,7 @@ static int open_lmdb(struct convert_source *s, struct errmsg *em)
     s->format = info->format;
     s->page_bytes = info->page_bytes;
     s->total_bytes = info->page_count * info->page_bytes;
+    s->in_use_bytes = info->table_page_count * info->page_bytes;
     s->plain_bytes = info->plain_bytes;
     s->face = backend_file_face(s->lmdb);
     return 0;

@@ -26,8 +26,9 @@ struct convert_source {
     enum convert_kind kind; /* also if the file then fails to open */
     unsigned format;        /* of an LMDB store; 0 for bbolt */
     uint32_t page_bytes;
-    uint64_t total_bytes; /* of all pages, used or free */
-    uint64_t plain_bytes; /* format 2: about the size as a bbolt file */
+    uint64_t total_bytes;  /* of all pages, used or free */
+    uint64_t in_use_bytes; /* about the same without free pages; for bbolt, with them */
+    uint64_t plain_bytes;  /* format 2: about the size as a bbolt file */
     /* The read side. A cursor's spans are valid until it moves, those of get() until the next. */
     struct backend face;
 

@@ -147,12 +147,10 @@ static bool check_reserve(struct diagnosis *d, const struct diagnosis_member *p,
     const double stage = prom_sum(p->metrics, "etcd_server_quota_reserve_stage", "");
     const char *refused = stage < 2 ? "large writes" : "large writes and new keys";
     if (stage < 1) return false;
-    diagnosis__find(
-        d, stage < 2 ? DIAGNOSIS_WARNING : DIAGNOSIS_BROKEN, p,
-        "find the largest keys with `du`, delete them, and compact; writes return after "
-        "the next defragmentation",
-        "%s are refused: at %.0f%% of the quota, its store is within --quota-reserve",
-        stage < 3 ? refused : "nearly all writes", used);
+    diagnosis__find(d, stage < 2 ? DIAGNOSIS_WARNING : DIAGNOSIS_BROKEN, p,
+                    "find the largest keys with `du`, delete them, and compact",
+                    "%s are refused: at %.0f%% of the quota, its store is within --quota-reserve",
+                    stage < 3 ? refused : "nearly all writes", used);
     return true;
 }
 

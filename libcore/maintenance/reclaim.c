@@ -9,26 +9,22 @@
 #define KEPT_BYTES_MIN                                                                             \
     (INT64_C(8) << 20) /* ordinary commits would soon take a smaller amount again */
 
-enum { RESERVE_GAIN_SHARE = 16 }; /* a smaller part of the reserve is not worth a copy */
-enum { CYCLE_SHARE = 3 };         /* a halving leaves more than this part of the threshold in use */
-enum { OVERSHOOT_SHARE = 20 };    /* of the quota: written before a halving has freed pages */
-enum { MEMORY_GAIN_SHARE = 20 };  /* nor is a smaller part of the memory limit */
+enum { FULL_PERCENT = 95 }; /* of the quota; the alerts of upstream fire at a file of that size */
+enum { CYCLE_SHARE = 3 };   /* a halving leaves more than this part of the threshold in use */
+enum { OVERSHOOT_SHARE = 20 };   /* of the quota: written before a halving has freed pages */
+enum { MEMORY_GAIN_SHARE = 20 }; /* nor is a smaller part of the memory limit */
 
 /* The times, in seconds for a delay of 15 minutes. */
 enum {
     LONG_S = 900,
     SHORT_S = 60,
     WAIT_S = 30,
-    MEMORY_S = 5, /* in which buffers are freed, which may end the shortage without a copy */
-    /* Under an alarm there are no writes to spare, and every member should have shrunk before the
-     * first one disarms. Otherwise the next write raises the alarm again. */
-    ALARM_WAIT_S = 10,
+    MEMORY_S = 5,      /* in which buffers are freed, which may end the shortage without a copy */
+    ALARM_WAIT_S = 10, /* under an alarm there are no writes to spare */
     DISARM_S = 15,
     RETRY_S_MAX = 6 * 3600,
     NS_PER_MS = 1000000
 };
-
-_Static_assert(ALARM_WAIT_S < DISARM_S, "the other members have begun before one disarms");
 
 static int64_t scaled_ns(const struct maintenance_reclaim *r, int64_t seconds)
 {
@@ -82,18 +78,6 @@ bool maintenance_reclaim_crowds_disk(int64_t copy, int64_t room)
     return room < margin_bytes(copy) / 2;
 }
 
-static bool in_reserve(const struct maintenance_facts *f)
-{
-    return f->reserve > 0 && f->counted >= f->quota - f->reserve;
-}
-
-/* In the second half any fair gain counts, since deleting objects may take space there. */
-static bool relieves_reserve(const struct maintenance_facts *f)
-{
-    if (!in_reserve(f) || f->counted - f->copy < f->reserve / RESERVE_GAIN_SHARE) return false;
-    return f->copy < f->quota - f->reserve || f->counted >= f->quota - f->reserve / 2;
-}
-
 /* Under --quota-compaction, the bytes in use move between the threshold and about half of it. The
  * pages between are used again, so a copy would be repeated in each cycle. */
 static bool is_refilled(const struct maintenance_facts *f)
@@ -109,14 +93,17 @@ static bool outgrew_cycle(const struct maintenance_facts *f)
            !near_quota(f, f->threshold + f->quota / OVERSHOOT_SHARE);
 }
 
-static bool cures(const struct maintenance_facts *f)
+/* After NOSPACE, or after writes beside a long read, which may take it beyond the quota. */
+static bool filled_quota(const struct maintenance_facts *f)
 {
-    return (f->alarm && !near_quota(f, f->copy)) || outgrew_cycle(f);
+    const double quota = (double)f->quota;
+    return (double)f->store * 100 >= quota * FULL_PERCENT &&
+           (double)(f->store - f->copy) * 100 > quota * (100 - MAINTENANCE_NEAR_PERCENT);
 }
 
 static bool is_pressed(const struct maintenance_facts *f, bool half_free)
 {
-    return (near_quota(f, f->counted) && (half_free || cures(f))) || relieves_reserve(f);
+    return near_quota(f, f->store) && (half_free || filled_quota(f) || outgrew_cycle(f));
 }
 
 static void follow_copies(struct maintenance_reclaim *r, const struct maintenance_facts *f)
@@ -174,7 +161,7 @@ static enum maintenance_action defragment_step(struct maintenance_reclaim *r,
                                                const struct maintenance_facts *f)
 {
     const bool due = is_due(r, f);
-    const bool urgent = f->alarm || in_reserve(f) || frees_memory(f);
+    const bool urgent = f->alarm || frees_memory(f);
     if (due && r->due_ns == NOT_HELD)
         r->wait_ns = prng_between(&r->prng, 0, scaled_ns(r, urgent ? ALARM_WAIT_S : WAIT_S));
     if (held_ns(&r->due_ns, due, f->now_ns) < r->wait_ns) return MAINTENANCE_NOTHING;
@@ -204,7 +191,7 @@ bool maintenance_needs_write(const struct maintenance_facts *f)
 /* A copy that is still to come may end the alarm in the ordinary way. */
 static bool has_quota_left(const struct maintenance_reclaim *r, const struct maintenance_facts *f)
 {
-    if (!near_quota(f, f->counted)) return true;
+    if (!near_quota(f, f->store_in_use)) return true;
     return maintenance_needs_write(f) && !(r->opts.defragments && may_be_loose(r, f));
 }
 

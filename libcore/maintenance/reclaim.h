@@ -4,15 +4,14 @@
  * A defragmentation is due when
  *   - half of the store, and at least 256 MiB, has been free for 15 minutes,
  *   - or for one minute in which the revision has not changed,
- *   - or, for one minute, the store has been near its quota and half of it free,
+ *   - or, for one minute, the file has been near the quota and half of it free,
  *   - or, for 5 s, memory has been short while LMDB keeps 5 % of the limit, and at least 8 MiB,
- *   - or, for one minute, NOSPACE has been active and the copy would not be near the quota,
- *   - or, for one minute, the store has been within --quota-reserve and the copy would relieve it,
+ *   - or, for one minute, the file has had 95 % of the quota, and a copy would free a fifth of it,
  *   - or, for one minute, the file has been near the quota, and its data below the threshold,
  *   - or, for one minute, no history has been left, and a compaction has ended since the last copy.
  * That threshold is --quota-compaction's. With it, the first two need data below a third of it.
  * It begins after a random wait, once the disk has space for the copy. The alarm is cleared when,
- * for 15 s, the store has not been near its quota and the disk has had ample space. It is also
+ * for 15 s, the data has not been near the quota and the disk has had ample space. It is also
  * cleared if only a write can shrink the store further; see maintenance_needs_write().
  *
  * Those times are for a `delay_ns` of 15 minutes, and change in proportion to it.
@@ -47,9 +46,7 @@ struct maintenance_facts {
     int64_t revision;
     int64_t store, store_in_use; /* the file, and its pages that are not free */
     int64_t quota;               /* negative: none */
-    int64_t reserve;             /* the last part of the quota */
     int64_t threshold;           /* of --quota-compaction; 0: none */
-    int64_t counted;             /* against the quota */
     int64_t copy;                /* what a defragmentation would write at most */
     int64_t finished;            /* the revision of the last compaction that is done */
     uint64_t keys, live_keys;    /* in the index; the first includes the deleted ones */

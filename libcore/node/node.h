@@ -184,7 +184,6 @@ struct node_status {
      * store is replaced. */
     _Atomic bool damaged, compaction_stuck;
     _Atomic bool compaction_awaited; /* a request or an entry waits for a compaction to end */
-    _Atomic bool reads_awaited;      /* entries wait for the end of the store's old reads */
     /* Another member has a NOSPACE alarm, and all such alarms were raised only for their disks. */
     _Atomic bool others_disk_alarms;
     _Atomic bool stopped;

@@ -67,10 +67,6 @@ struct node_apply_opts {
     size_t client_url_count;
     struct node_ids *ids;
     struct node_status *status;
-    /* Returns true while a read keeps pages that the quota counts from being used again. Apply
-     * actor. NULL: no entry waits for the quota's sake (node_apply_quota.c). */
-    bool (*has_old_reads)(void *arg);
-    void *old_reads_arg;
     const struct node_apply_observer *observer; /* may be NULL; borrowed for life */
 };
 

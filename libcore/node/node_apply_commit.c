@@ -94,12 +94,12 @@ void node__sealed(struct node_apply *n, const struct apply_output *out, size_t e
     if (mvcc_active_bytes(n->mvcc) >= early_commit_bytes(n)) n->commit.wanted = true;
 }
 
-/* What a commit takes along. Beside an old read, a portion frees nothing, and grows the file by the
- * pages that it rewrites. */
+/* Returns the portion that a commit takes along. The copy of a defragmentation would have to remove
+ * its rows again, so the portion waits for that while the quota has space to spare. */
 static struct mvcc_portion *portion_due(const struct node_apply *n)
 {
     ASSERT(n->compaction.state != NODE__COMPACTION_COMMITTING);
-    if (n->defrag.running != NULL || node__backlog_wait(n) == NODE__WAITS_FOR_READS) return NULL;
+    if (n->defrag.running != NULL && !apply_quota_is_half_used(n->core)) return NULL;
     return n->compaction.portion;
 }
 
@@ -221,7 +221,7 @@ bool node__background_step(struct node_apply *n)
     if (n->compaction.pruning) more |= prune(n);
     if (n->compaction.state != NODE__COMPACTION_REMOVED || n->compaction.pruning) return more;
     end_job(n);
-    return more || node__backlog_wait(n) != NODE__WAITS_NOT;
+    return more || node__awaits_compaction(n);
 }
 
 void node_apply_portion(struct node_apply *n, struct mvcc_portion *portion)

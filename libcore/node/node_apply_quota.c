@@ -1,13 +1,12 @@
-/* Keeps a member that catches up within the quota (doc/decisions/raft.md).
+/* Keeps history that the cluster has compacted from raising NOSPACE (doc/decisions/raft.md).
  *
- * The other members had time to commit and compact between the entries that this one gets all at
- * once. If it applied them at full speed, its runs and the history that it has yet to remove would
- * exceed the quota, and it would raise NOSPACE for the whole cluster. So an entry waits while the
- * runs or the backlog have taken too much of what was left of the quota, and space is still to come
- * back: from a commit, from a compaction, or from a read that keeps pages from being used again.
+ * The quota counts the pages in use and the runs. Both shrink by themselves: the first while a
+ * compaction is pending, and the second at a commit. So instead of raising the alarm, an entry
+ * waits for these if the store is beyond its bound.
  *
- * The last two can take minutes, so only a backlog waits for them: entries that were all committed
- * before the first of them was applied. A member that keeps up has only the writes in flight. */
+ * For a member that keeps up, that bound is the quota. It is lower for a backlog, which is entries
+ * that were all committed before the first of them was applied. A backlog has no client that waits
+ * for it, and would otherwise fill the quota's reserve. */
 #include "alarm/alarm.h"
 #include "node/node_apply_int.h"
 
@@ -36,17 +35,16 @@ static raft_index known_commit(const struct node_apply *n)
     return own > leaders ? own : leaders;
 }
 
-/* A store that is already beyond the quota gains nothing by waiting. */
 static uint64_t bound_from_here(const struct node_apply *n)
 {
     const uint64_t quota = quota_bytes(n);
     const uint64_t bytes = apply_store_bytes(n->core);
     const uint64_t from = bytes > quota / 2 ? bytes : quota / 2;
-    return from < quota ? from + (quota - from) / BACKLOG_SHARE : UINT64_MAX;
+    return from < quota ? from + (quota - from) / BACKLOG_SHARE : quota;
 }
 
-/* A compaction extends the backlog, but does not raise its bound: a file keeps its size, so each of
- * many compactions would bring it nearer to the quota. */
+/* A compaction extends the backlog, but does not raise its bound: each of many compactions would
+ * otherwise bring the store nearer to the quota. */
 static void follow_backlog(struct node_apply *n, raft_index index)
 {
     struct node__backlog *b = &n->backlog;
@@ -66,33 +64,36 @@ static bool may_wait(const struct node_apply *n)
            !alarm_has(apply_alarms(n->core), ALARM_NOSPACE);
 }
 
-static enum node__wait decide_wait(const struct node_apply *n, raft_index index)
+bool node__follow_compaction(struct node_apply *n)
 {
-    const struct node__backlog *b = &n->backlog;
-    if (index >= b->last_index || apply_store_bytes(n->core) <= b->bytes_max || !may_wait(n))
-        return NODE__WAITS_NOT;
-    if (n->opts.has_old_reads(n->opts.old_reads_arg)) return NODE__WAITS_FOR_READS;
-    const bool advances = b->compacting && n->compaction.state != NODE__COMPACTION_STUCK;
-    return advances ? NODE__WAITS_FOR_COMPACTION : NODE__WAITS_NOT;
+    ASSERT(n->core != NULL);
+    const bool advances = mvcc_compact_pending(n->mvcc) &&
+                          n->compaction.state != NODE__COMPACTION_STUCK && may_wait(n);
+    apply_set_compacting(n->core, advances);
+    return advances;
+}
+
+static uint64_t bound_of(const struct node_apply *n, raft_index index)
+{
+    ASSERT(index > 0);
+    return index < n->backlog.last_index ? n->backlog.bytes_max : quota_bytes(n);
 }
 
 bool node__admit_growth(struct node_apply *n, const struct raft_entry *e)
 {
     ASSERT(!node__in_entry(n));
-    if (n->opts.has_old_reads == NULL || n->opts.apply.quota_bytes < 0) return true;
+    if (n->opts.apply.quota_bytes < 0) return true;
     follow_backlog(n, e->index);
-    n->backlog.wait = decide_wait(n, e->index);
-    n->backlog.waiting_index = e->index;
-    const bool waits = n->backlog.wait != NODE__WAITS_NOT ||
-                       (awaits_commit(n, rcbuf_bytes(e->data).len) && may_wait(n));
+    const bool beyond = node__follow_compaction(n) &&
+                        apply_store_bytes(n->core) > bound_of(n, e->index);
+    n->backlog.waiting_index = beyond ? e->index : 0;
+    const bool waits = beyond || (awaits_commit(n, rcbuf_bytes(e->data).len) && may_wait(n));
     if (waits) n->commit.wanted |= n->commit.entries > 0;
     return !waits;
 }
 
-enum node__wait node__backlog_wait(const struct node_apply *n)
+bool node__awaits_compaction(const struct node_apply *n)
 {
     ASSERT(n->core != NULL);
-    const struct node__backlog *b = &n->backlog;
-    const bool is_next = b->waiting_index > n->applied && !n->stopping;
-    return is_next && !node__store_is_leaving(n) ? b->wait : NODE__WAITS_NOT;
+    return n->backlog.waiting_index > n->applied && !n->stopping && !node__store_is_leaving(n);
 }

@@ -44,15 +44,12 @@ struct node__compaction {
     int64_t prune_longest_ns;
 };
 
-enum node__wait { NODE__WAITS_NOT, NODE__WAITS_FOR_COMPACTION, NODE__WAITS_FOR_READS };
-
 /* Entries that were all committed before the first was applied (node_apply_quota.c). */
 struct node__backlog {
     raft_index last_index;
-    uint64_t bytes_max; /* as the quota counts them; beyond it, entries wait */
-    bool compacting;    /* a compaction was pending at the last entry */
-    enum node__wait wait;
-    raft_index waiting_index; /* the entry for which `wait` was decided */
+    uint64_t bytes_max;       /* as the quota counts them; beyond it, entries wait */
+    bool compacting;          /* a compaction was pending at the last entry */
+    raft_index waiting_index; /* the last entry that had to wait for a compaction, or 0 */
 };
 
 struct node__commit {
@@ -98,8 +95,11 @@ struct node__damage {
 /* Returns false while the committed entry `e` must wait for space in the store, lest the member
  * exceed a quota that the others have kept. */
 bool node__admit_growth(struct node_apply *n, const struct raft_entry *e);
-/* Returns what the next entry waits for, other than a commit. */
-enum node__wait node__backlog_wait(const struct node_apply *n);
+/* Returns true while the next entry waits for a compaction. */
+bool node__awaits_compaction(const struct node_apply *n);
+/* Returns true if a compaction is pending and entries may wait for it, and reports that to the
+ * module `apply`. */
+bool node__follow_compaction(struct node_apply *n);
 
 void node__store_move(struct node_apply *n, enum node__store_phase to);
 void node__compaction_move(struct node_apply *n, enum node__compaction_state to);

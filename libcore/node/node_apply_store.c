@@ -1,8 +1,7 @@
 /* Requests that wait for the store: for a commit, or for a defragmentation.
  *
- * Defragmentations run one at a time, as upstream's do. While one runs, commits take no portion of
- * a compaction along, since the copy would have to remove those rows again. A stop does not wait
- * for the portions: the next start resumes the compaction. */
+ * Defragmentations run one at a time, as upstream's do. A stop does not wait for the portions of a
+ * compaction: the next start resumes it. */
 #include "node/node_apply_int.h"
 
 /* --- commits ---------------------------------------------------------------------------------- */
@@ -116,22 +115,16 @@ static void yield_to_requests(struct node_apply *n)
     }
 }
 
-static void publish(_Atomic bool *shown, bool value)
-{
-    ASSERT(shown != NULL);
-    if (value != atomic_load(shown)) atomic_store(shown, value);
-}
-
-/* Responses that hold the compaction back then release their pins (rpc/send/spool.h), and slow
- * snapshots that hold entries back are ended (rpc/send/reader.h). */
+/* Responses that hold the compaction back then release their pins (rpc/send/spool.h). */
 static void publish_waiting(struct node_apply *n)
 {
-    const enum node__wait backlog = node__backlog_wait(n);
+    _Atomic bool *shown = &n->opts.status->compaction_awaited;
     struct list *defrags = &n->defrag.waiting; /* an automatic one is first only if alone */
     const bool asked = !list_empty(defrags) && !node__waiter_of(defrags->next)->gives_way;
-    const bool waits = asked || !list_empty(&n->compacting) || backlog != NODE__WAITS_NOT;
-    publish(&n->opts.status->compaction_awaited, waits && mvcc_compact_pending(n->mvcc));
-    publish(&n->opts.status->reads_awaited, backlog == NODE__WAITS_FOR_READS);
+    const bool waits = asked || !list_empty(&n->compacting) || node__awaits_compaction(n);
+    const bool awaited = waits && mvcc_compact_pending(n->mvcc);
+    ASSERT(shown != NULL);
+    if (awaited != atomic_load(shown)) atomic_store(shown, awaited);
 }
 
 void node__store_waits_step(struct node_apply *n)
@@ -143,4 +136,5 @@ void node__store_waits_step(struct node_apply *n)
     if (d->ended) end_defragment(n);
     if (d->running == NULL && !list_empty(&d->waiting)) begin_defragment(n);
     publish_waiting(n);
+    (void)node__follow_compaction(n);
 }

@@ -115,14 +115,11 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
         .client_url_count = c->advertise_client_urls.count,
         .ids = &s->ids,
         .status = &s->status,
-        .has_old_reads = server__store_has_old_reads,
-        .old_reads_arg = s,
         .observer = &s->apply.observer};
     server__observe(s);
     int rc = storage_new_apply(&st->files, &st->store.state, &o, &s->apply.node, em);
     if (rc < 0) return rc;
-    uint64_t bytes =
-        atomic_load(c->quota_backend_in_use ? &s->store.db_in_use_bytes : &s->store.db_bytes);
+    const uint64_t bytes = atomic_load(&s->store.db_in_use_bytes);
     apply_set_store_bytes(node_apply_core(s->apply.node), bytes);
     server__note_quota(s, bytes);
     return 0;

@@ -76,11 +76,6 @@ static bool unasked_ending(void *arg)
     return atomic_load(&s->phase) >= SERVER_DRAINING || ending(s);
 }
 
-static bool conversion_ending(void *arg)
-{
-    return unasked_ending(arg) || server__conversion_crowds_quota(arg);
-}
-
 /* Writers get a processor for most of the time. A step that has yielded the disk owes no pause for
  * that time. */
 static int step(struct server *s, struct store_item *item, const struct server_job *job)
@@ -157,7 +152,6 @@ static void begin(struct server *s, struct store_item *item)
                                     .arg = s,
                                     .converts = item->converts,
                                     .automatic = item->automatic};
-    if (item->converts) o.stop = conversion_ending;
     if (item->start_ns == 0) {
         item->start_ns = now_ns(s);
         LOG(s->log, LOG_INFO, "defragmenting", LOGF_STR("path", s->dir.db));
@@ -198,9 +192,10 @@ static void say_end(struct server *s, const struct store_item *item, unsigned ro
             LOGF_STR("error", item->em.text));
         return;
     }
+    const uint64_t bytes = atomic_load(&s->store.db_bytes);
     LOG(s->log, LOG_INFO, "finished defragmenting directory", LOGF_STR("path", s->dir.db),
-        LOGF_INT("current-db-size-bytes-diff", (int64_t)(item->store_bytes - item->before_bytes)),
-        LOGF_UINT("current-db-size-bytes", item->store_bytes), LOGF_UINT("rounds", rounds),
+        LOGF_INT("current-db-size-bytes-diff", (int64_t)(bytes - item->before_bytes)),
+        LOGF_UINT("current-db-size-bytes", bytes), LOGF_UINT("rounds", rounds),
         LOGF_DURATION("commits-waited", (int64_t)swap_ns), LOGF_DURATION("took", (int64_t)took_ns));
 }
 

@@ -74,8 +74,7 @@ void server__note_quota(struct server *s, uint64_t bytes)
     if (warning > before) {
         LOG(s->log, LOG_WARN, "the store is approaching its quota; compact and defragment it",
             LOGF_UINT("percent", warning), LOGF_UINT("bytes", bytes),
-            LOGF_INT("quota-size-bytes", quota),
-            LOGF_BOOL("bytes-in-use", s->config->quota_backend_in_use));
+            LOGF_INT("quota-size-bytes", quota));
     }
 }
 

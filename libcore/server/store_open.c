@@ -212,16 +212,6 @@ unsigned server__store_open_reads(struct server *s)
     return count;
 }
 
-bool server__store_has_old_reads(void *server)
-{
-    struct server *s = server;
-    if (s->config->quota_backend_in_use) return false;
-    mutex_lock(&s->face.versions_mutex);
-    const bool found = backend_lmdb_has_old_reads(s->store.lmdb);
-    mutex_unlock(&s->face.versions_mutex);
-    return found;
-}
-
 uint64_t server__store_decompressed_bytes(struct server *s)
 {
     mutex_lock(&s->face.versions_mutex);

@@ -50,8 +50,6 @@ void server__store_use(struct server *s, const struct store_start *store);
 bool server__store_is_damaged(struct server *s);
 /* Returns the number of open read transactions. Any thread. */
 unsigned server__store_open_reads(struct server *s);
-/* As `has_old_reads` of struct node_apply_opts. Any thread. */
-bool server__store_has_old_reads(void *server);
 /* Returns the bytes that reads of the store in use have decompressed. Any thread. */
 uint64_t server__store_decompressed_bytes(struct server *s);
 

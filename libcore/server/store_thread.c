@@ -127,7 +127,7 @@ void server__note_size(struct server *s, struct store_item *item)
 {
     ASSERT(server__has_role(ROLE_STORE));
     const struct backend_size size = server__store_measure(s);
-    item->store_bytes = s->config->quota_backend_in_use ? size.in_use_bytes : size.total_bytes;
+    item->store_bytes = size.in_use_bytes;
     server__note_quota(s, item->store_bytes);
     struct errmsg em = {""};
     if (server__store_lock(s, &em) == 0) return;

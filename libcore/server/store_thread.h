@@ -16,12 +16,10 @@ struct store_tables;
 
 /* The conversion of a store with an older format; see upkeep/store_format.c. */
 struct store_conversion {
-    atomic_bool running;       /* its job thread, which has the next four meanwhile */
+    atomic_bool running;       /* its job thread, which has the next three meanwhile */
     uint64_t due_ns, pause_ns; /* of the next try, and before the one after it */
     bool lacks_space;          /* and that has been logged */
-    bool crowded;              /* the last try has ended at a ceiling */
     atomic_bool allowed;       /* an automatic defragmentation shall convert */
-    _Atomic uint64_t file_ceiling_bytes, in_use_ceiling_bytes; /* of the old store */
 };
 
 struct store_thread {

@@ -117,7 +117,6 @@ struct member_world {
     int64_t checkpoint_interval_ns; /* of leases */
     int64_t quota_bytes;
     uint64_t store_bytes; /* that a commit reports; 0: 4096 */
-    bool has_old_reads;
     bool plant_reply_before_sync;
     bool plant_store_ahead;
 
@@ -299,11 +298,6 @@ static inline struct member_client *member_compaction(struct member_world *w, in
     etcdserverpb__internal_raft_request__init(&req);
     req.compaction = &compaction;
     return member_propose(w, c, member_pack(w, &req, c->waiter.request_id));
-}
-
-static inline bool member_has_old_reads(void *world)
-{
-    return ((const struct member_world *)world)->has_old_reads;
 }
 
 /* Calls node_apply_defragment() or node_apply_await_commit(). */
@@ -703,8 +697,6 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .client_url_count = 1,
         .ids = &w->ids,
         .status = &w->status,
-        .has_old_reads = member_has_old_reads,
-        .old_reads_arg = w,
     };
     return node_apply_new(&ao, start, &w->apply, em);
 }

@@ -16,9 +16,8 @@
 #define LAST_DISK_BYTES (128 * NODE_MIB)
 
 enum {
-    MEMORY_SHARE = 4,     /* of the member's memory */
-    SPARE_PERCENT = 85,   /* of the memory limit; at 90 % the member refuses requests */
-    LAST_QUOTA_SHARE = 16 /* as LAST_DISK_BYTES, of the quota */
+    MEMORY_SHARE = 4,  /* of the member's memory */
+    SPARE_PERCENT = 85 /* of the memory limit; at 90 % the member refuses requests */
 };
 
 static int64_t least(int64_t a, int64_t b)
@@ -115,32 +114,48 @@ static bool release_if_overdrawn(struct rpc_reader *r)
 
 /* --- reasons for ending a slow reader; each function returns NULL if there is none --- */
 
+#define GROWS "its snapshot makes the store grow"
+
 /* No page is reused while a snapshot is open, so the file grows. It may grow until it is halfway
- * between its data and its limit. A share of the room at the reader's start would not do: each of a
- * series of stalled readers would take that share again. */
+ * between its data and a full disk. A share of the room at the reader's start would not do: each of
+ * a series of stalled readers would take that share again. */
 static bool growth_is_spent(const struct rpc_store_space *then, const struct rpc_store_space *now)
 {
-    const int64_t quota_room = now->quota_bytes > 0 ? now->quota_bytes - now->file_bytes
-                                                    : INT64_MAX;
     const bool has_grown = now->file_bytes > then->file_bytes;
-    if (quota_room < now->quota_bytes / LAST_QUOTA_SHARE || now->disk_room_bytes < LAST_DISK_BYTES)
+    if (now->disk_room_bytes < LAST_DISK_BYTES)
         return has_grown || now->in_use_bytes != then->in_use_bytes;
-    return has_grown &&
-           now->file_bytes - now->in_use_bytes > least(quota_room, now->disk_room_bytes);
+    return has_grown && now->file_bytes - now->in_use_bytes > now->disk_room_bytes;
+}
+
+static bool is_defragmented(const struct rpc_reader *r)
+{
+    return r->defragmentations != atomic_load(&r->member->readers->defragmentations);
+}
+
+static bool is_replaced(const struct rpc_reader *r)
+{
+    return is_defragmented(r) || r->identity != mvcc_identity(r->member->mvcc);
 }
 
 static const char *reason_of_snapshot(const struct rpc_reader *r, const struct rpc_store_space *now)
 {
     const struct rpc_readers *all = r->member->readers;
-    const bool defragmented = r->defragmentations != atomic_load(&all->defragmentations);
-    const bool replaced = defragmented || r->identity != mvcc_identity(r->member->mvcc);
     if (atomic_load(&all->map_blocked)) return "its snapshot keeps the store's map from growing";
-    if (defragmented && atomic_load(&all->defragmentation_blocked))
+    if (is_defragmented(r) && atomic_load(&all->defragmentation_blocked))
         return "its snapshot blocks a defragmentation";
-    if (!replaced && r->member->node != NULL && atomic_load(&r->member->node->reads_awaited))
-        return "its snapshot keeps the member from catching up";
-    if (replaced && spare_disk_bytes(now) < 0) return "disk space is short";
-    return growth_is_spent(&r->space, now) ? "its snapshot makes the store grow" : NULL;
+    if (is_replaced(r) && spare_disk_bytes(now) < 0) return "disk space is short";
+    return growth_is_spent(&r->space, now) ? GROWS : NULL;
+}
+
+/* The quota does not count free pages, but the disk and the map were sized by it. So even a client
+ * that reads must not use them up with a file that only its free pages take beyond the quota. */
+static bool overgrows(const struct rpc_reader *r)
+{
+    if (r->amount == 0 || r->holding != RPC_HOLDS_SNAPSHOT || is_replaced(r)) return false;
+    const struct rpc_store_space now = r->member->readers->measure(r->member->arg);
+    return now.file_bytes > r->space.file_bytes && now.file_bytes > now.quota_bytes &&
+           now.in_use_bytes < now.quota_bytes &&
+           (now.stalled || now.disk_room_bytes < LAST_DISK_BYTES);
 }
 
 static const char *reason_of(struct rpc_reader *r)
@@ -161,6 +176,7 @@ bool rpc__reader_must_end(struct rpc_reader *r, bool slow)
 {
     set_slow(r, slow);
     const char *reason = slow ? reason_of(r) : NULL;
+    if (reason == NULL && overgrows(r)) reason = GROWS;
     if (reason == NULL) return false;
     LOG(r->member->log, LOG_WARN,
         "reset the response of a slow client; let the client write it to a file first",

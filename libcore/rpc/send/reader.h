@@ -5,10 +5,11 @@
  * Each of the three has a budget, which all I/O threads share. The owner of a response takes its
  * part of a budget here, and reports every RPC_READER_CHECK_MS whether the client is slow.
  *
- * Time alone ends no response. A client that is not slow keeps what it holds, and a slow one keeps
- * it until it is needed for something else. A new response may take the part of a budget that slow
- * readers hold. The budget is then overdrawn, and slow readers end at their next check until it is
- * met again. So no thread waits for another, or touches another's responses.
+ * Time alone ends no response. A client that is not slow keeps what it holds, unless its snapshot
+ * would stop the member's commits. A slow one keeps it until it is needed for something else.
+ * A new response may take the part of a budget that slow readers hold. The budget is then
+ * overdrawn, and slow readers end at their next check until it is met again. So no thread waits for
+ * another, or touches another's responses.
  *
  * Thread: a `struct rpc_reader` belongs to the I/O thread of its response. */
 #ifndef RPC_SEND_READER_H
@@ -34,8 +35,9 @@ struct rpc_budget {
 /* The store and its disk, as last measured. */
 struct rpc_store_space {
     int64_t file_bytes, in_use_bytes;
-    int64_t quota_bytes;     /* of the file, less the reserve; 0: its size is not limited */
+    int64_t quota_bytes;     /* 0: none */
     int64_t disk_room_bytes; /* that the file may still grow by */
+    bool stalled;            /* a commit finds no space on the disk or in the map */
 };
 
 /* The state that the readers of a member share. Any thread. */

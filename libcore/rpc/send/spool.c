@@ -191,17 +191,13 @@ static void copy_to_file(struct spool *s)
 
 /* --- checking --- */
 
-/* A pin keeps all history from being removed, so writes could fill the quota before it is due. */
-static bool fills_half_of_quota(const struct apply *a)
-{
-    return a != NULL && !apply_quota_has_room(a, apply_store_bytes(a));
-}
-
 static bool is_due(const struct spool *s, int64_t now_ms)
 {
     const struct node_status *node = s->t->member->node;
     if (node != NULL && atomic_load(&node->compaction_awaited)) return true;
-    if (fills_half_of_quota(s->t->member->apply)) return true;
+    /* A pin keeps all history, so writes could fill the quota before it is due. */
+    const struct apply *a = s->t->member->apply;
+    if (a != NULL && apply_quota_is_half_used(a)) return true;
     return now_ms - s->passed_ms >= (is_read(s) ? READ_DUE_MS : UNREAD_DUE_MS);
 }
 

@@ -75,7 +75,6 @@ static bool is_cramped(const struct server *s)
     const int64_t bytes =
         (int64_t)(atomic_load(&s->store.db_in_use_bytes) + mvcc_run_bytes(s->mvcc));
     return (quota > 0 && bytes > quota / 2) || bytes > atomic_load(&s->space.room) ||
-           atomic_load(&s->pressure.quota_warning) != 0 ||
            atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
 }
 

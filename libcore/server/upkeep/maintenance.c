@@ -249,7 +249,6 @@ static struct maintenance_facts observe(struct server *s)
                                   .store_in_use = (int64_t)atomic_load(&s->store.db_in_use_bytes),
                                   .quota = server__quota_bytes(s),
                                   .threshold = s->control.upkeep.quota.opts.threshold,
-                                  .reserve = (int64_t)s->pressure.admit.opts.reserve_bytes,
                                   .room = atomic_load(&s->space.store_room),
                                   .ample = atomic_load(&s->space.ample),
                                   .alarm = atomic_load(&s->space.alarm),
@@ -264,7 +263,6 @@ static struct maintenance_facts observe(struct server *s)
     f.finished = mvcc_compact_finished(s->mvcc);
     f.keys = mvcc_key_count(s->mvcc);
     f.live_keys = mvcc_live_count(s->mvcc);
-    f.counted = s->config->quota_backend_in_use ? f.store_in_use : f.store;
     f.copy = (int64_t)server__store_copy_bytes(s);
     if (f.alarm) {
         struct alarms *alarms = s->face.member.alarms(s);

@@ -85,13 +85,11 @@ struct node_space_facts server__space_measure(struct server *s)
 static struct rpc_store_space measure_for_readers(void *server)
 {
     struct server *s = server;
-    const struct node_admit_opts *o = &s->pressure.admit.opts;
-    const bool limited = s->config->quota_backend_bytes >= 0 && !s->config->quota_backend_in_use;
-    return (struct rpc_store_space){
-        .file_bytes = (int64_t)atomic_load(&s->store.db_bytes),
-        .in_use_bytes = (int64_t)atomic_load(&s->store.db_in_use_bytes),
-        .quota_bytes = limited ? (int64_t)(o->quota_bytes - o->reserve_bytes) : 0,
-        .disk_room_bytes = atomic_load(&s->space.store_room)};
+    return (struct rpc_store_space){.file_bytes = (int64_t)atomic_load(&s->store.db_bytes),
+                                    .in_use_bytes = (int64_t)atomic_load(&s->store.db_in_use_bytes),
+                                    .quota_bytes = (int64_t)s->pressure.admit.opts.quota_bytes,
+                                    .disk_room_bytes = atomic_load(&s->space.store_room),
+                                    .stalled = atomic_load(&s->space.store_stalled)};
 }
 
 struct rpc_readers *server__space_readers(struct server *s, uint64_t memory_bytes)

@@ -50,7 +50,7 @@ struct backend_quota server__store_quota(const struct server *s)
     const struct config *c = s->config;
     if (c->quota_backend_bytes < 0) return (struct backend_quota){.bytes = 0};
     const uint64_t bytes = (uint64_t)server__quota_bytes(s);
-    return (struct backend_quota){bytes, bytes / 100 * c->quota_reserve, c->quota_backend_in_use};
+    return (struct backend_quota){bytes, bytes / 100 * c->quota_reserve};
 }
 
 /* It is kept as a share of the most that it might have taken, so that it follows the store. */
@@ -65,11 +65,10 @@ bool server__store_outgrows_quota(const struct server *s, bool converts)
 {
     const double share = atomic_load(&s->store.refused_share[converts]);
     const struct backend_quota quota = server__store_quota(s);
-    const struct backend_size now = {.total_bytes = atomic_load(&s->store.db_bytes),
-                                     .in_use_bytes = atomic_load(&s->store.db_in_use_bytes)};
     if (share == 0) return false;
     const uint64_t rounded_up = (uint64_t)(share * (double)server__store_copy_bytes(s)) + 1;
-    return backend_quota_check(&quota, now, rounded_up, NULL) < 0;
+    return backend_quota_check(&quota, atomic_load(&s->store.db_in_use_bytes), rounded_up, NULL) <
+           0;
 }
 
 bool server__store_needs_recompression(const struct server *s)
@@ -154,46 +153,14 @@ static int compare_with_peers(struct server *s, struct errmsg *em)
     return E_AGAIN;
 }
 
-/* During the copy, compaction pauses and freed pages cannot be used again, so the old store grows
- * where it otherwise would not. It may take half of what is left before writes are refused. That is
- * measured from the bytes in use, since the file keeps what an earlier try has added. */
-static void set_ceilings(struct server *s)
-{
-    struct store_conversion *c = &s->store.conversion;
-    const struct backend_quota q = server__store_quota(s);
-    const uint64_t file = atomic_load(&s->store.db_bytes);
-    const uint64_t used = atomic_load(&s->store.db_in_use_bytes);
-    const uint64_t counted = q.in_use ? used : file;
-    const uint64_t open = q.bytes - q.reserve_bytes;
-    const uint64_t limit = counted < open ? open : q.bytes;
-    uint64_t ceiling = counted < limit && used < limit ? used + (limit - used) / 2 : UINT64_MAX;
-    const uint64_t last = atomic_load(&c->in_use_ceiling_bytes);
-    if (c->crowded && last < ceiling) ceiling = last; /* a compaction may be half done */
-    const uint64_t file_ceiling = file > ceiling ? file : ceiling;
-    atomic_store(&c->in_use_ceiling_bytes, ceiling);
-    atomic_store(&c->file_ceiling_bytes, q.in_use ? UINT64_MAX : file_ceiling);
-}
-
-bool server__conversion_crowds_quota(const struct server *s)
-{
-    const struct store_conversion *c = &s->store.conversion;
-    return atomic_load(&s->store.db_bytes) > atomic_load(&c->file_ceiling_bytes) ||
-           atomic_load(&s->store.db_in_use_bytes) > atomic_load(&c->in_use_ceiling_bytes);
-}
-
 static int copy_store(struct server *s, struct errmsg *em)
 {
     struct store_conversion *c = &s->store.conversion;
     LOG(s->log, LOG_INFO, "converting the store's format", LOGF_UINT("format", BACKEND_FORMAT_MAX));
-    set_ceilings(s);
     atomic_store(&c->allowed, true);
     const int rc = server__await(s, RPC_ASK_DEFRAGMENT, NULL, 0);
     atomic_store(&c->allowed, false);
-    c->crowded = rc < 0 && server__conversion_crowds_quota(s);
-    if (c->crowded) {
-        errmsg_set(em, "the writes during the copy might fill the quota; raise "
-                       "--quota-backend-bytes, or compact and defragment the store");
-    } else if (rc == E_TOOBIG) {
+    if (rc == E_TOOBIG) {
         errmsg_set(em, "the copy would not fit the quota; raise --quota-backend-bytes");
     } else if (rc == E_NOSPACE) {
         errmsg_set(em, "the copy and the writes beside it need more free disk space");
@@ -208,8 +175,7 @@ static int copy_store(struct server *s, struct errmsg *em)
 /* Returns true if no pause ends the wait for the next try, but only a change of the store. */
 static bool awaits_change(struct server *s)
 {
-    return server__store_is_damaged(s) || server__store_outgrows_quota(s, true) ||
-           (s->store.conversion.crowded && server__conversion_crowds_quota(s));
+    return server__store_is_damaged(s) || server__store_outgrows_quota(s, true);
 }
 
 static void say_kept(struct server *s, const struct errmsg *em)

@@ -36,10 +36,6 @@ void server__store_note_copy(struct server *s, bool converts, uint64_t refused_b
  * member then does not try again by itself. Any thread. */
 bool server__store_outgrows_quota(const struct server *s, bool converts);
 
-/* Returns true if the old store has grown so much during a conversion that it must be given up. Any
- * thread. */
-bool server__conversion_crowds_quota(const struct server *s);
-
 /* Returns the size above which space counts for more than quick reads. Any thread. */
 uint64_t server__dense_bytes(const struct server *s);
 

@@ -178,11 +178,6 @@ int64_t history_step(struct host *h)
     return action.compact_at;
 }
 
-bool history_has_old_reads(void *process)
-{
-    return ((const struct process *)process)->defragmenting;
-}
-
 static bool excuses_growth(const struct host *h)
 {
     const struct process *p = h->p;
@@ -209,12 +204,12 @@ void history_check_growth(struct host *h)
     if (g->applied == 0) g->backlog = own > leaders ? own : leaders;
     g->applied = host_index(h);
     g->excused |= excuses_growth(h) || g->applied >= g->backlog || g->from_bytes >= quota;
-    if (!g->settled && g->from_bytes < h->file_bytes) g->from_bytes = h->file_bytes;
+    if (!g->settled && g->from_bytes < y->in_use_bytes) g->from_bytes = y->in_use_bytes;
     g->settled |= entries > 0;
     const int64_t from = g->from_bytes > quota / 2 ? g->from_bytes : quota / 2;
     const bool beyond = g->running > 0 && g->running > mvcc_compact_finished(h->p->mvcc) &&
                         !g->excused &&
-                        h->file_bytes > from + (from < quota ? (quota - from) / 2 : 0);
+                        y->in_use_bytes > from + (from < quota ? (quota - from) / 2 : 0);
     g->beyond = beyond ? g->beyond + entries : 0;
     if (g->beyond > 1)
         world_fail(&h->sim->world, "quota: member %" PRIu64 " outruns its compaction", h->id);

@@ -26,7 +26,7 @@ struct history {
     bool switching;     /* to a received store */
     /* While a compaction is pending. */
     struct history_growth {
-        int64_t from_bytes; /* the file's largest size, up to the first entry that followed it */
+        int64_t from_bytes; /* the most bytes in use, up to the first entry that followed it */
         bool settled;       /* that entry is applied */
         bool excused;       /* something has held the compaction up */
         int64_t running;    /* the revision of the last job that was handed out */
@@ -49,8 +49,5 @@ void history_check_growth(struct host *h);
 void history_done(struct host *h, int error);
 /* Returns true if the member is above its threshold, and has history to discard. */
 bool history_is_due(const struct host *h);
-
-/* For struct node_apply_opts: a defragmentation is the only long read that is simulated. */
-bool history_has_old_reads(void *process);
 
 #endif

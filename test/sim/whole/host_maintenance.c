@@ -5,8 +5,6 @@
 #include "overload.h"
 #include "sim.h"
 
-enum { IN_USE_BYTES = 4096 };
-
 struct chore {
     struct host_wait wait; /* first */
     struct node_request request;
@@ -118,20 +116,16 @@ static struct maintenance_facts observe(struct host *h, struct pb_alarm own)
 {
     const struct node_space_facts space = host_space(h);
     const struct alarms *alarms = apply_alarms(node_apply_core(h->p->apply));
-    const int64_t bytes = (int64_t)store_bytes(h);
-    const int64_t reserve = h->sim->plan.reserve_bytes;
-    int64_t in_use = h->over_quota ? bytes : IN_USE_BYTES;
-    if (h->bloated && reserve > 0) in_use = (int64_t)overload_in_use_bytes(h->sim);
-    if (h->file_bytes > 0) in_use = h->p->history.in_use_bytes;
+    const int64_t in_use = (int64_t)store_bytes(h);
+    int64_t bytes = h->bloated ? APPLY_QUOTA_BYTES_DEFAULT : in_use;
+    if (h->file_bytes > 0) bytes = h->file_bytes;
     return (struct maintenance_facts){
         .now_ns = host_now_ns(h),
         .revision = mvcc_revision(h->p->mvcc),
         .store = bytes,
         .store_in_use = in_use,
         .quota = APPLY_QUOTA_BYTES_DEFAULT,
-        .reserve = reserve,
         .threshold = h->p->history.policy.opts.threshold,
-        .counted = bytes,
         .copy = in_use,
         .room = node_space_store_room(&space),
         .ample = node_space_ample(&space),

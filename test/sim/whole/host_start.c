@@ -169,8 +169,6 @@ static int new_apply(struct host *h, const struct storage_start *st, struct errm
                                       .client_url_count = 1,
                                       .ids = &p->ids,
                                       .status = &p->status,
-                                      .has_old_reads = history_has_old_reads,
-                                      .old_reads_arg = p,
                                       .observer = &p->observer};
     return rc < 0 ? rc : storage_new_apply(st, &p->tables->state, &o, &p->apply, em);
 }

@@ -131,9 +131,9 @@ int store_load(struct host *h, const char *path, struct tables **out, struct err
 
 uint64_t store_bytes(const struct host *h)
 {
-    if (h->file_bytes > 0) return (uint64_t)h->file_bytes;
+    if (h->file_bytes > 0) return (uint64_t)h->p->history.in_use_bytes;
     if (h->bloated && h->sim->plan.reserve_bytes > 0) return overload_store_bytes(h->sim);
-    return h->over_quota || h->bloated ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
+    return h->over_quota ? APPLY_QUOTA_BYTES_DEFAULT : 4096;
 }
 
 /* --- commits ---------------------------------------------------------------------------------- */
@@ -202,7 +202,8 @@ static void commit(struct host *h, struct job *job)
     if (job->u.output.kind != NODE_APPLY_COMMIT) return;
     history_measure(h, h->p->tables->store, false);
     host_post(h, LANE_APPLY, step_committed)->u = job->u;
-    if (h->p->defragmenting && job->u.output.u.commit.portion != NULL)
+    if (h->p->defragmenting && job->u.output.u.commit.portion != NULL &&
+        !apply_quota_is_half_used(node_apply_core(h->p->apply)))
         world_fail(&h->sim->world, "defragmentation: a compaction removes rows during the copy");
     if (h->p->defragmenting) host_crash_soon(h, 30, 0);
     if (job->u.output.u.commit.portion != NULL) host_crash_soon(h, 3, 0);

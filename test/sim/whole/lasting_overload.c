@@ -146,7 +146,8 @@ const struct lasting_kind lasting_greedy_for_memory = {.name = "SHORT OF MEMORY"
                                                        .begin = limit_memory,
                                                        .check = follow_small_puts};
 
-/* When the large puts end, others have filled more than half of the reserve. */
+/* When the large puts end, others have filled more than half of the reserve. In the end, the
+ * keys of the offender are deleted. */
 uint64_t overload_store_bytes(const struct sim *s)
 {
     uint64_t bytes = APPLY_QUOTA_BYTES_DEFAULT - RESERVE_BYTES - 2 * (uint64_t)VALUE_BYTES;
@@ -156,13 +157,8 @@ uint64_t overload_store_bytes(const struct sim *s)
             bytes += VALUE_BYTES;
     }
     const uint64_t filled = APPLY_QUOTA_BYTES_DEFAULT - RESERVE_BYTES * 3 / 8;
+    if (lasted_us(s) >= 2 * GREED_US) return APPLY_QUOTA_BYTES_DEFAULT - 2 * RESERVE_BYTES;
     return lasted_us(s) < GREED_US || bytes > filled ? bytes : filled;
-}
-
-/* The offender's keys are deleted in the end. That frees too little for any other policy. */
-uint64_t overload_in_use_bytes(const struct sim *s)
-{
-    return overload_store_bytes(s) - (lasted_us(s) < GREED_US ? 0 : 2 * RESERVE_BYTES);
 }
 
 static void plan_reserve(struct plan *p, struct world *w)

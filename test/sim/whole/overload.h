@@ -9,9 +9,8 @@
 int overload_admit(struct host *h, struct bytes put, uint64_t *cost);
 void overload_done(struct host *h, uint64_t cost);
 
-/* Return the size of a `bloated` store in a run with a reserve, and its part that is in use. */
+/* Returns the bytes in use of a `bloated` store in a run with a reserve. */
 uint64_t overload_store_bytes(const struct sim *s);
-uint64_t overload_in_use_bytes(const struct sim *s);
 
 /* Sends a put of `bytes` through `h`, and returns false if it is refused at once. Its key is new,
  * and its lease unknown, so it changes nothing. */

@@ -7,8 +7,7 @@
 
 static int check(struct backend_quota q, uint64_t now, uint64_t copy)
 {
-    const struct backend_size size = {.total_bytes = now, .in_use_bytes = now / 2};
-    return backend_quota_check(&q, size, copy, NULL);
+    return backend_quota_check(&q, now, copy, NULL);
 }
 
 static void a_copy_may_grow_until_it_would_stop_writes(void **state)
@@ -33,10 +32,29 @@ static void a_full_store_may_shrink_but_hardly_grow(void **state)
     assert_int_equal(check(q, 1600, 1700), E_TOOBIG);
 }
 
-static void free_pages_count_as_they_do_for_the_quota(void **state)
+/* The copy gets all rows first, and then their deletion. */
+static void free_pages_count_neither_in_the_store_nor_in_its_copy(void **state)
 {
-    assert_int_equal(check((struct backend_quota){.bytes = 1600, .in_use = true}, 3000, 2000),
-                     E_TOOBIG);
+    enum { ROWS = 50, ROW_BYTES = 12000 };
+    struct store s;
+    struct backend_defrag *d = NULL;
+    struct backend_tx *tx = NULL;
+    bool must_end = false;
+    uint8_t key[17];
+    store_init_as(&s, FORMAT_2);
+    s.lmdb->quota = (struct backend_quota){.bytes = ROWS * ROW_BYTES / 2};
+    for (uint64_t rev = 1; rev <= ROWS; rev++)
+        put_one(&s, TABLE_KEY, revision(key, rev, 0), key_value(rev, ROW_BYTES, NOISE));
+    assert_int_equal(backend_defrag_begin(s.lmdb, NULL, &d, &s.em), 0);
+    assert_int_equal(s.face.begin(s.face.arg, &tx, &s.em), 0);
+    for (uint64_t rev = 1; rev < ROWS; rev++)
+        assert_int_equal(s.face.del(tx, TABLE_KEY, revision(key, rev, 0), &s.em), 0);
+    assert_int_equal(s.face.commit(tx, &s.em), 0);
+    int rc = 1;
+    while (rc == 1)
+        rc = backend_defrag_step(d, SIZE_MAX, &s.em);
+    assert_int_equal(backend_defrag_swap(d, &must_end, &s.em), 0);
+    store_deinit(&s);
 }
 
 /* Far below the quota, format 3 would store these dense rows with LZ4, which takes more. */
@@ -69,7 +87,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_copy_may_grow_until_it_would_stop_writes),
         cmocka_unit_test(a_full_store_may_shrink_but_hardly_grow),
-        cmocka_unit_test(free_pages_count_as_they_do_for_the_quota),
+        cmocka_unit_test(free_pages_count_neither_in_the_store_nor_in_its_copy),
         cmocka_unit_test(a_conversion_keeps_the_rows_that_are_smaller_already)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -348,21 +348,6 @@ static void a_read_that_has_ended_holds_no_pages(void **state)
     store_deinit(&s);
 }
 
-static void a_read_is_old_from_the_second_commit_until_its_end(void **state)
-{
-    struct store s;
-    store_init(&s, KIND_LMDB);
-    write_pair(&s, 0);
-    struct backend_read *r = read_begin(&s);
-    write_pair(&s, 1);
-    assert_false(backend_lmdb_has_old_reads(s.lmdb));
-    write_pair(&s, 2);
-    assert_true(backend_lmdb_has_old_reads(s.lmdb));
-    s.face.read_end(r);
-    assert_false(backend_lmdb_has_old_reads(s.lmdb));
-    store_deinit(&s);
-}
-
 static void a_read_that_met_a_zeroed_page_does_not_fail_the_next(void **state)
 {
     (void)state;
@@ -497,7 +482,6 @@ int main(void)
         cmocka_unit_test(too_many_readers_are_turned_away),
         cmocka_unit_test(a_read_that_ended_during_a_commit_is_not_continued),
         cmocka_unit_test(a_read_that_has_ended_holds_no_pages),
-        cmocka_unit_test(a_read_is_old_from_the_second_commit_until_its_end),
         cmocka_unit_test(a_read_that_met_a_zeroed_page_does_not_fail_the_next),
         cmocka_unit_test(cursor_without_memory),
         cmocka_unit_test(asan_reports_a_closed_cursor),

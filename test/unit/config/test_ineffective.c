@@ -26,7 +26,6 @@ static const struct row {
 } ROWS[] = {
     {"--quota-compaction=70", "--quota-backend-bytes=-1", ""},
     {"--quota-reserve=10", "--quota-backend-bytes=-1", ""},
-    {"--quota-backend-in-use", "--quota-backend-bytes=-1", ""},
     {"--auto-compaction-mode=revision", "", "--auto-compaction-retention=5"},
     {"--auto-compaction-mode=revision", "--auto-compaction-retention=5m",
      "--auto-compaction-retention=5"},

@@ -22,7 +22,7 @@ struct member {
 
 static void resize(struct member *m, int64_t store_mib, int64_t in_use_mib)
 {
-    m->f.store = m->f.counted = store_mib * MIB;
+    m->f.store = store_mib * MIB;
     m->f.store_in_use = m->f.copy = in_use_mib * MIB;
 }
 
@@ -76,17 +76,15 @@ static void half_and_256_mib_for_15_minutes(void **state)
     expect_nothing(&m, DAY_S); /* while that one runs */
 }
 
-static void the_reserve_is_left_whenever_a_copy_relieves_it(void **state)
+static void a_file_that_has_filled_the_quota_shrinks_if_a_fifth_of_that_is_free(void **state)
 {
-    struct member m = busy_member(1850, 1810);
-    m.f.reserve = 200 * MIB;
+    struct member m = busy_member(1899, 1200);
     expect_nothing(&m, DAY_S);
-    resize(&m, 1801, 1799);
+    resize(&m, 1900, 1500);
     expect_nothing(&m, DAY_S);
-    resize(&m, 1850, 1790);
-    assert_in_range(until(&m, MAINTENANCE_DEFRAGMENT, DAY_S), MINUTE_S, MINUTE_S + 10);
-    m = busy_member(1950, 1850);
-    m.f.reserve = 200 * MIB;
+    resize(&m, 1900, 1499);
+    expect_defragment(&m, MINUTE_S);
+    m = busy_member(2400, 1900);
     expect_defragment(&m, MINUTE_S);
 }
 
@@ -159,6 +157,7 @@ static void without_a_quota_no_store_is_near_it(void **state)
 static void under_an_alarm_less_than_half_suffices_if_it_helps(void **state)
 {
     struct member m = alarmed_member(QUOTA_MIB, 1600);
+    m.r.opts.disarms = false;
     expect_nothing(&m, DAY_S);
     resize(&m, QUOTA_MIB, 1599);
     assert_in_range(until(&m, MAINTENANCE_DEFRAGMENT, DAY_S), MINUTE_S, MINUTE_S + 10);
@@ -264,26 +263,12 @@ static void the_alarm_stays_without_space_or_if_it_is_anothers(void **state)
     expect_nothing(&m, DAY_S);
 }
 
-static void free_pages_that_do_not_count_need_no_defragmentation(void **state)
+static void the_alarm_ends_before_the_file_has_shrunk(void **state)
 {
     struct member m = alarmed_member(QUOTA_MIB, 1200);
-    m.f.counted = m.f.store_in_use;
     assert_int_equal(until(&m, MAINTENANCE_DISARM, DAY_S), 15);
-    expect_nothing(&m, DAY_S);
-}
-
-static void a_full_quota_recovers_within_two_minutes(void **state)
-{
-    for (uint64_t seed = 0; seed < 100; seed++) {
-        struct member m = alarmed_member(QUOTA_MIB, 500);
-        prng_init(&m.r.prng, seed);
-        assert_int_not_equal(until(&m, MAINTENANCE_DEFRAGMENT, DAY_S), NEVER);
-        expect_nothing(&m, 30); /* for the copy */
-        resize(&m, 500, 500);
-        maintenance_reclaim_defragmented(&m.r, m.f.now_ns);
-        assert_int_not_equal(until(&m, MAINTENANCE_DISARM, DAY_S), NEVER);
-        assert_in_range(m.f.now_ns / SECOND, MINUTE_S, 2 * MINUTE_S);
-    }
+    m.f.alarm = m.f.own_alarm = false;
+    expect_defragment(&m, MINUTE_S - 16);
 }
 
 static void each_needs_its_flag(void **state)
@@ -393,7 +378,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(half_and_256_mib_for_15_minutes),
-        cmocka_unit_test(the_reserve_is_left_whenever_a_copy_relieves_it),
+        cmocka_unit_test(a_file_that_has_filled_the_quota_shrinks_if_a_fifth_of_that_is_free),
         cmocka_unit_test(less_than_half_or_256_mib_is_left_alone),
         cmocka_unit_test(a_moment_of_use_starts_the_time_again),
         cmocka_unit_test(an_idle_member_waits_one_minute),
@@ -412,8 +397,7 @@ int main(void)
         cmocka_unit_test(what_does_not_help_is_repeated_with_growing_pauses),
         cmocka_unit_test(the_alarm_is_cleared_below_80_percent_after_15_s),
         cmocka_unit_test(the_alarm_stays_without_space_or_if_it_is_anothers),
-        cmocka_unit_test(free_pages_that_do_not_count_need_no_defragmentation),
-        cmocka_unit_test(a_full_quota_recovers_within_two_minutes),
+        cmocka_unit_test(the_alarm_ends_before_the_file_has_shrunk),
         cmocka_unit_test(pages_that_a_compaction_leaves_in_use_are_packed_once),
         cmocka_unit_test(a_copy_is_given_up_with_half_of_its_margin_left),
         cmocka_unit_test(each_needs_its_flag),

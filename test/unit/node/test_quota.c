@@ -105,12 +105,10 @@ static void expect_applied(const struct member_client *c)
     assert_int_equal(c->state, CLIENT_DONE);
     assert_int_equal(c->error, 0);
     assert_false(atomic_load(&w.status.compaction_awaited));
-    assert_false(atomic_load(&w.status.reads_awaited));
 }
 
-static void a_member_that_keeps_up_waits_for_no_compaction_or_read(void **state)
+static void a_member_that_keeps_up_waits_for_no_compaction(void **state)
 {
-    w.has_old_reads = true;
     set_store(70);
     begin_a_compaction();
     set_store(90);
@@ -118,17 +116,37 @@ static void a_member_that_keeps_up_waits_for_no_compaction_or_read(void **state)
     assert_true(mvcc_compact_pending(w.mvcc));
 }
 
-static void a_store_beyond_the_quota_waits_for_no_compaction(void **state)
+static bool has_alarm(void)
 {
-    fall_behind();
-    set_store(100);
-    (void)member_compaction(&w, mvcc_revision(w.mvcc));
-    apply_proposals();
-    const int64_t before = mvcc_revision(w.mvcc);
+    return alarm_has(apply_alarms(node_apply_core(w.apply)), ALARM_NOSPACE);
+}
+
+/* The first put crosses the quota, and is not judged by history that is about to go. */
+static struct member_client *put_beyond_the_quota(void)
+{
+    set_store(99);
+    begin_a_compaction();
     set_store(110);
-    (void)member_put(&w, 1);
-    apply_proposals();
-    assert_int_equal(mvcc_revision(w.mvcc), before + 1);
+    assert_true(apply_quota_has_room(node_apply_core(w.apply), 1));
+    struct member_client *c = member_put(&w, 1);
+    assert_false(is_applied(c));
+    assert_false(has_alarm());
+    return c;
+}
+
+static void beyond_the_quota_every_member_waits_for_its_compaction(void **state)
+{
+    const struct member_client *c = put_beyond_the_quota();
+    w.store_bytes = QUOTA / 2;
+    expect_applied(c);
+    assert_false(has_alarm());
+}
+
+static void what_the_compaction_leaves_raises_the_alarm(void **state)
+{
+    expect_applied(put_beyond_the_quota());
+    assert_true(has_alarm());
+    assert_false(apply_quota_has_room(node_apply_core(w.apply), 1));
 }
 
 static void entries_wait_for_the_end_of_a_compaction(void **state)
@@ -139,7 +157,7 @@ static void entries_wait_for_the_end_of_a_compaction(void **state)
     expect_applied(c);
 }
 
-static void entries_take_the_free_pages_of_the_file(void **state)
+static void a_backlog_takes_a_part_of_what_is_left(void **state)
 {
     fall_behind();
     set_store(90);
@@ -148,7 +166,7 @@ static void entries_take_the_free_pages_of_the_file(void **state)
     assert_true(mvcc_compact_pending(w.mvcc));
 }
 
-static void a_further_compaction_lets_the_file_grow_no_further(void **state)
+static void a_further_compaction_lets_the_store_grow_no_further(void **state)
 {
     expect_applied(put_beside_a_compaction());
     (void)member_compaction(&w, mvcc_revision(w.mvcc));
@@ -164,40 +182,22 @@ static void entries_wait_for_a_range_and_hurry_it(void **state)
     const struct member_client *c = put_beside_a_compaction();
     expect_waiting(c);
     assert_true(atomic_load(&w.status.compaction_awaited));
-    assert_false(atomic_load(&w.status.reads_awaited));
     mvcc_view_close(&reader);
     expect_applied(c);
 }
 
-static void entries_wait_for_a_defragmentation(void **state)
+static void a_defragmentation_pauses_a_compaction_only_below_half_of_the_quota(void **state)
 {
     (void)member_maintain(&w, node_apply_defragment);
     member_settle(&w);
-    const struct member_client *c = put_beside_a_compaction();
-    expect_waiting(c);
-    member_defragmented(&w, 0);
-    expect_applied(c);
-}
-
-static void entries_wait_for_an_old_read_after_the_compaction(void **state)
-{
-    expect_applied(put_beside_a_compaction());
-    w.has_old_reads = true;
-    const struct member_client *c = member_put(&w, 1);
-    expect_waiting(c);
-    assert_true(atomic_load(&w.status.reads_awaited));
-    w.has_old_reads = false;
-    expect_applied(c);
-}
-
-static void the_compaction_waits_for_that_read_too(void **state)
-{
-    w.has_old_reads = true;
-    const struct member_client *c = put_beside_a_compaction();
-    expect_waiting(c);
+    set_store(30);
+    begin_a_compaction();
+    member_settle(&w);
     assert_true(mvcc_compact_pending(w.mvcc));
-    w.has_old_reads = false;
-    expect_applied(c);
+    set_store(50);
+    expect_applied(member_put(&w, 1));
+    assert_false(mvcc_compact_pending(w.mvcc));
+    member_defragmented(&w, 0);
 }
 
 static void no_entry_waits_on_a_low_disk(void **state)
@@ -212,15 +212,14 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, begin, end)
     const struct CMUnitTest tests[] = {
         T(the_runs_never_fill_the_quota),
-        T(a_member_that_keeps_up_waits_for_no_compaction_or_read),
-        T(a_store_beyond_the_quota_waits_for_no_compaction),
+        T(a_member_that_keeps_up_waits_for_no_compaction),
+        T(beyond_the_quota_every_member_waits_for_its_compaction),
+        T(what_the_compaction_leaves_raises_the_alarm),
         T(entries_wait_for_the_end_of_a_compaction),
-        T(entries_take_the_free_pages_of_the_file),
-        T(a_further_compaction_lets_the_file_grow_no_further),
+        T(a_backlog_takes_a_part_of_what_is_left),
+        T(a_further_compaction_lets_the_store_grow_no_further),
         T(entries_wait_for_a_range_and_hurry_it),
-        T(entries_wait_for_a_defragmentation),
-        T(entries_wait_for_an_old_read_after_the_compaction),
-        T(the_compaction_waits_for_that_read_too),
+        T(a_defragmentation_pauses_a_compaction_only_below_half_of_the_quota),
         T(no_entry_waits_on_a_low_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

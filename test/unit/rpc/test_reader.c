@@ -132,24 +132,32 @@ static void a_blocked_defragmentation_ends_the_readers_of_the_old_file(void **st
     ends_only_if_slow(&old);
 }
 
-static void waiting_entries_end_a_slow_snapshot_of_the_present_file(void **state)
+static void beyond_the_quota_no_snapshot_may_stop_the_commits(void **state)
 {
-    static struct node_status node;
     struct world *w = *state;
-    w->member.node = &node;
     struct rpc_reader old = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
     w->all.defragmentations++;
-    struct rpc_reader present = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
-    node.reads_awaited = true;
-    assert_false(rpc__reader_must_end(&old, true));
-    ends_only_if_slow(&present);
+    struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
+    w->space.file_bytes = 900 * MIB;
+    w->space.stalled = true;
+    assert_false(rpc__reader_must_end(&r, false));
+    w->space.file_bytes++;
+    assert_true(rpc__reader_must_end(&r, false));
+    assert_false(rpc__reader_must_end(&old, false));
+    w->space.stalled = false;
+    assert_false(rpc__reader_must_end(&r, false));
+    w->space.disk_room_bytes = 127 * MIB;
+    assert_true(rpc__reader_must_end(&r, false));
+    w->space.in_use_bytes = 900 * MIB;
+    assert_false(rpc__reader_must_end(&r, false));
 }
 
 static void a_series_of_snapshots_grows_the_store_only_halfway(void **state)
 {
     struct world *w = *state;
     struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
-    w->space.file_bytes = 500 * MIB;
+    w->space.file_bytes = 5000 * MIB;
+    w->space.disk_room_bytes = 4900 * MIB;
     assert_false(rpc__reader_must_end(&r, true));
     w->space.file_bytes++;
     ends_only_if_slow(&r);
@@ -158,21 +166,10 @@ static void a_series_of_snapshots_grows_the_store_only_halfway(void **state)
     ends_only_if_slow(&r);
 }
 
-static void without_a_quota_the_disk_bounds_the_growth(void **state)
+static void on_a_full_disk_a_snapshot_lasts_until_the_store_changes(void **state)
 {
     struct world *w = *state;
-    w->space.quota_bytes = 0;
-    struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
-    w->space.file_bytes = 5000 * MIB;
-    assert_false(rpc__reader_must_end(&r, true));
-    w->space.disk_room_bytes = 4899 * MIB;
-    ends_only_if_slow(&r);
-}
-
-static void at_the_quota_a_snapshot_lasts_until_the_store_changes(void **state)
-{
-    struct world *w = *state;
-    w->space.file_bytes = 899 * MIB;
+    w->space.disk_room_bytes = 127 * MIB;
     struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
     w->space.in_use_bytes++;
     ends_only_if_slow(&r);
@@ -188,10 +185,9 @@ int main(void)
         CASE(short_memory_ends_all_but_files),
         CASE(a_short_disk_ends_those_that_hold_a_file),
         CASE(a_blocked_defragmentation_ends_the_readers_of_the_old_file),
-        CASE(waiting_entries_end_a_slow_snapshot_of_the_present_file),
+        CASE(beyond_the_quota_no_snapshot_may_stop_the_commits),
         CASE(a_series_of_snapshots_grows_the_store_only_halfway),
-        CASE(without_a_quota_the_disk_bounds_the_growth),
-        CASE(at_the_quota_a_snapshot_lasts_until_the_store_changes),
+        CASE(on_a_full_disk_a_snapshot_lasts_until_the_store_changes),
     };
     return cmocka_run_group_tests_name("rpc_reader", tests, NULL, NULL);
 }

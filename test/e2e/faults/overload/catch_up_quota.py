@@ -1,4 +1,4 @@
-"""A member that catches up by entries keeps a quota that the others have kept."""
+"""Compacted history raises no NOSPACE, whether a member catches up or keeps up."""
 import contextlib
 import itertools
 import os
@@ -9,7 +9,7 @@ from bad_disk import fault, with_shim
 from cluster import Cluster, ClusterMember, upstream
 from h2 import ask
 from harness import expect, until
-from kit import KIB, MIB, SIZE
+from kit import KIB, MIB, NO_SPACE, SIZE
 from raw import Raw, message, op_put
 
 VALUE_BYTES, PUTS_PER_TXN = 4 * KIB, 16
@@ -100,9 +100,34 @@ def a_busy_member_raises_no_alarm(
         until(lambda: away.metric(REVISION) == revision, "it catches up")
         write(raw, keys, quota * 0.01)
     expect(away.insist("alarm", "list"), "")
-    percent = 100 * away.metric(SIZE) / quota
-    print(f"# its file has {percent:.0f} % of the quota")
-    expect((percent < 100, "receiving database snapshot" in away.log()), (True, False))
+    print(f"# its file has {100 * away.metric(SIZE) / quota:.0f} % of the quota")
+    expect("receiving database snapshot" in away.log(), False)
+    cluster.kill()
+
+
+def a_member_that_keeps_up_raises_no_alarm(
+        folder: str, work: Callable[[ClusterMember], contextlib.AbstractContextManager]) -> None:
+    """Two quotas of history are written and compacted during its `work`."""
+    quota = 8 * MIB
+    cluster = Cluster(folder, f"--quota-backend-bytes={quota}", "--unsafe-no-fsync",
+                      "--auto-defrag=false", size=1)
+    member = with_shim(cluster[0])
+    cluster.start()
+    keys = itertools.cycle(range(quota * 3 // 10 // VALUE_BYTES))
+    with Raw(member.endpoint) as raw:
+        revision = write(raw, keys, quota * 0.4)
+        with work(member):
+            for _ in range(10):
+                expect(raw.compact(revision, False).status, (0, ""))
+                revision = write(raw, keys, quota * 0.2)
+            assert member.metric(SIZE) > quota
+            member.kill()
+    member.start()
+    with Raw(member.endpoint) as raw:
+        write(raw, keys, quota * 0.1)
+        expect(member.ctl("alarm", "list"), "", "the file that was left")
+        live = (raw.put(f"live{n}", os.urandom(MIB // 4)).status for n in range(32))
+        assert (8, NO_SPACE) in live
     cluster.kill()
 
 
@@ -124,6 +149,9 @@ def a_member_that_keeps_up_does_not_wait(folder: str) -> None:
 def register(tap):
     tap.case("catch up quota: a member that keeps up does not wait",
              a_member_that_keeps_up_does_not_wait)
+    for work in (a_backup, a_defragmentation):
+        tap.case(f"catch up quota: a member that keeps up raises no alarm during "
+                 f"{work.__name__.replace('_', ' ')}", a_member_that_keeps_up_raises_no_alarm, work)
     name = "catch up quota: a member raises no alarm"
     tap.case(f"{name} at 16 MiB", a_returning_member_raises_no_alarm, 16 * MIB)
     for work in (a_backup, a_defragmentation, an_unread_range):

@@ -64,10 +64,7 @@ def each_stage_refuses_more_and_it_ends_by_itself(folder):
         assert m.metric("etcd_server_quota_reserve_refused_total") > 0
         expect(raw.delete("junk/", "junk0").status, OK)
         expect(raw.compact(raw.delete("lease").header[3], True).status, OK)
-    m.stop()
     expect_in("the store is within the quota's reserve", m.log())
-    m.flags += ("--auto-defrag=true",)
-    m.start()
     m.insist("put", "new", input="v" * MIB)
     await_stage(m, 0)
 

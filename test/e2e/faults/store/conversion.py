@@ -30,7 +30,6 @@ from sample import (
 
 KEEPS = "the store keeps its format for now"
 MB = 1 << 20
-IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
 SMALL_QUOTA = (f"--quota-backend-bytes={4 * MB}", "--auto-defrag=false", "--backend-batch-limit=1")
 TICKS = "etcd_server_tick_late_seconds_count"
 
@@ -103,47 +102,15 @@ def it_gives_up_before_the_disk_is_full(folder: str) -> None:
     wait_for_format(m, 3)
 
 
-def crowd_out(member):
-    """Starts the member, and writes over half of SMALL_QUOTA during its conversion."""
-    with converting(member):
-        for n in range(1, 11):
-            put_all(member, {"/hot": noise(MB // 4, n)})
-            until(lambda n=n: metric(member, IN_USE) > n * MB // 4, "a commit")
-    until(lambda: "might fill the quota" in member.log(), "a conversion that is given up")
-
-
-def drop_history(member):
-    revision = member.ctl("put", "/hot", "1", "-w", "fields").split('"Revision" : ')[1].split()[0]
-    member.ctl("compaction", "--physical", revision)
-
-
-def it_ends_before_its_file_fills_the_quota(folder):
-    """It begins again once the file has shrunk."""
+def history_that_is_compacted_meanwhile_fills_no_quota(folder: str) -> None:
     m, _, _ = old_member(folder, 2, *SMALL_QUOTA)
-    crowd_out(m)
-    await_ticks(m, 20)  # in which it would have been tried again
-    expect((metric(m, FORMAT), m.log().count(KEEPS)), (2, 1))
-    expect("retry-interval" in logged(m, KEEPS)[0], False, "a promise to try again")
-    drop_history(m)
-    m.ctl("defrag")
+    with converting(m):
+        for n in range(24):
+            put_all(m, {"/hot": noise(MB // 4, n)})
+            revision = m.ctl("put", "/hot", "1", "-w", "fields").split('"Revision" : ')[1]
+            m.ctl("compaction", revision.split()[0])
     wait_for_format(m, 3)
-
-
-def a_restart_gives_it_no_more_of_the_quota(folder):
-    """The second time, the same writes fit into the pages that the first have left."""
-    m, _, _ = old_member(folder, 2, *SMALL_QUOTA)
-    for _ in range(2):
-        crowd_out(m)
-        drop_history(m)
-        m.stop()
-
-
-def it_ends_before_its_rows_fill_a_quota_of_bytes_in_use(folder):
-    """It begins again after a compaction."""
-    m, _, _ = old_member(folder, 2, *SMALL_QUOTA, "--quota-backend-in-use")
-    crowd_out(m)
-    drop_history(m)
-    wait_for_format(m, 3)
+    expect((m.ctl("alarm", "list"), m.log().count(KEEPS)), ("", 0))
 
 
 def unconverted_members_send_a_snapshot_and_a_repair(folder):
@@ -279,9 +246,7 @@ def register(tap):
     for case in (
         a_clients_defragmentation_goes_first,
         it_gives_up_before_the_disk_is_full,
-        it_ends_before_its_file_fills_the_quota,
-        a_restart_gives_it_no_more_of_the_quota,
-        it_ends_before_its_rows_fill_a_quota_of_bytes_in_use,
+        history_that_is_compacted_meanwhile_fills_no_quota,
         unconverted_members_send_a_snapshot_and_a_repair,
         old_damage_gets_no_checksum,
         old_damage_steps_aside_unconverted,

@@ -1,4 +1,4 @@
-"""What a member does when memory, or the store, is nearly full: --memory-limit, --quota-backend-in-use, warnings."""
+"""What a member does when memory, or the store, is nearly full: --memory-limit, the quota, warnings."""
 import re
 import subprocess
 import threading
@@ -178,26 +178,17 @@ def churn(m):
     until(lambda: store(m, "size_in_use") < MIB, "free pages")
 
 
-def the_quota_counts_the_file_or_what_is_in_use(folder):
-    for flags, status in (((), 1), (("--quota-backend-in-use",), 0)):
-        m = Member(folder + "/" + str(status), "--quota-backend-bytes", str(4 * MIB),
-                   "--backend-batch-interval", "10ms",
-                   "--store-compression=none", *flags)
-        subprocess.run(["mkdir", m.folder], check=True)
-        m.start()
-        churn(m)
-        done = m.ctl("put", "large", check=False, input="v" * 500000)
-        expect(done.returncode, status, done.stderr)
-        expect(samples(m)["etcd_server_quota_warning_percent"], 0 if flags else 90)
-        if status == 0:
-            restart_keeps_room(m)
-        m.stop()
-
-
-def restart_keeps_room(m):
+def the_quota_counts_no_free_pages(folder):
+    m = Member(folder, "--quota-backend-bytes", str(4 * MIB), "--backend-batch-interval", "10ms",
+               "--store-compression=none").start()
+    churn(m)
+    m.ctl("put", "large", input="v" * 500000)
+    expect(samples(m)["etcd_server_quota_warning_percent"], 0)
     m.stop()
+    m.flags += ("--quota-backend-in-use=false",)
     m.start()
     m.ctl("put", "large", input="v" * 500000)
+    m.stop()
 
 
 def add(tap):
@@ -207,4 +198,4 @@ def add(tap):
     tap.case("memory: without a limit nothing is refused", without_a_limit_nothing_is_refused)
     tap.case("memory: bad limits are told", bad_limits_are_told)
     tap.case("quota: warnings at 80 and 90 %", the_quota_warns_at_80_and_90_percent)
-    tap.case("quota: of the file, or of what is in use", the_quota_counts_the_file_or_what_is_in_use)
+    tap.case("quota: free pages do not count", the_quota_counts_no_free_pages)

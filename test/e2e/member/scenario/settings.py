@@ -112,18 +112,6 @@ def a_compaction_hurries_if_memory_is_short(folder):
     expect(pauses_beside_a_busy_process(folder, "--memory-limit=64MiB", then=grow_index), False)
 
 
-def a_compaction_hurries_if_free_pages_fill_the_quota(folder):
-    def bloat(m):
-        put_megabytes(m, "a" * 8)
-        m.ctl("compaction", "--physical", str(status(m)["header"]["revision"]))
-        m.flags += (f"--quota-backend-bytes={status(m)['dbSize'] * 100 // 85}",)
-        m.stop()
-        with Raw(m.start().endpoint) as raw:
-            for i in range(80):
-                raw.put("k", str(i))
-    expect(pauses_beside_a_busy_process(folder, then=bloat), False)
-
-
 def a_batch_counts_the_revisions_that_stay(folder):
     m = Member(folder, "--compaction-batch-limit", "5").start()
     with Raw(m.endpoint) as raw:
@@ -372,8 +360,6 @@ def add(tap):
                   a_compaction_hurries_on_a_small_disk)
     tap.long_case("settings: a compaction hurries if memory is short",
                   a_compaction_hurries_if_memory_is_short)
-    tap.long_case("settings: a compaction hurries if free pages fill the quota",
-                  a_compaction_hurries_if_free_pages_fill_the_quota)
     tap.long_case("settings: .snap files are purged periodically",
                   snap_files_are_purged_periodically)
     tap.long_case("settings: half a header is dropped in seconds", half_a_header_is_dropped)

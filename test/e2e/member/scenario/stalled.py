@@ -273,16 +273,13 @@ def absent_readers_stop_nothing(folder):
                 expect(raw.compact(raw.put("k", bytes(MIB)).header[3], physical=True).code, 0)
 
     links, quota = [], f"--quota-backend-bytes={64 * MIB}"
-    crowded, growing = member("crowded", 32), member("growing", 1, quota)
-    mapped = member("mapped", 1, quota, "--quota-backend-in-use")
+    crowded, mapped = member("crowded", 32), member("mapped", 1, quota)
     time.sleep(SLOW_S)
     crowded.ctl("snapshot", "save", f"{folder}/backup")
     crowded.ctl("defrag")
     expect(crowded.log().count("of a slow client") <= 1, True, crowded.log()[-3000:])
     crowded.ctl("defrag")
     expect_in("its snapshot blocks a defragmentation", crowded.log())
-    overwrite(growing, 100)
-    expect_in("its snapshot makes the store grow", growing.log())
     overwrite(mapped, 230)
     expect_in("keeps the store's map from growing", mapped.log())
 
