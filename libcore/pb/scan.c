@@ -19,7 +19,8 @@ const struct pb_bounds pb_bounds_default = {
 const struct pb_bounds pb_bounds_txn = {
     .depth_max = PB_TXN_DEPTH_MAX,
     .count_max = 1u << 20,
-    .memory_max = 64u * 1024 * 1024,
+    /* The keys and values of the largest request leave the same amount for its operations. */
+    .memory_max = 64u * 1024 * 1024 + WAL_RECORD_BYTES_MAX,
 };
 
 const struct pb_bounds pb_bounds_own = {

@@ -18,7 +18,6 @@
 #include "rpc/observe/trace.h"
 
 enum {
-    SCRATCH_BYTES_MAX = 64 * 1024 * 1024, /* a decoded request; the wire size is bounded before */
     ANSWER_BYTES_MAX = INT32_MAX,    /* upstream's send limit; large ranges are sources instead */
     ANSWER_KEPT_BYTES = 1024 * 1024, /* a larger buffer is not kept for the next answer */
     POOL_IDLE_BYTES_MAX = 4 * 1024 * 1024,
@@ -513,7 +512,7 @@ int rpc_thread_new(const struct rpc_member *member, struct loop *loop, const str
     t->output_arg = arg;
     rpc__grpc_init(t);
     rpc__local_init(t);
-    arena_init(&t->scratch, alloc, SCRATCH_BYTES_MAX);
+    arena_init(&t->scratch, alloc, pb_bounds_txn.memory_max);
     buf_init(&t->out, alloc, ANSWER_BYTES_MAX);
     t->chain_end = &t->chain;
     t->yielded_end = &t->yielded;

@@ -313,6 +313,29 @@ static struct bytes nested(uint8_t *room, size_t bytes, size_t levels)
     return bytes_of(at, len);
 }
 
+/* Vitastor's and LND's manuals raise --max-txn-ops and --max-request-bytes that far. */
+static void test_a_txn_of_many_puts_may_fill_the_largest_request(void **state)
+{
+    enum { PUTS = 100000, VALUE_BYTES = 640 };
+    struct fixture *f = *state;
+    static uint8_t value[VALUE_BYTES];
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
+    Etcdserverpb__RequestOp *ops = &op;
+    Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
+    struct pb_cost cost;
+    put.value = (ProtobufCBinaryData){sizeof value, value};
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+    op.request_put = &put;
+    txn.n_success = 1;
+    txn.success = &ops;
+    buf_init(&f->out, &f->heap.alloc, WAL_RECORD_BYTES_MAX);
+    for (int i = 0; i < PUTS; i++)
+        assert_int_equal(0, pb_pack(&txn.base, &f->out));
+    assert_int_equal(0, pb_scan(txn.base.descriptor, buf_bytes(&f->out), &pb_bounds_txn, NULL, &cost,
+                                &f->em));
+}
+
 static void test_depth_is_bounded(void **state)
 {
     struct fixture *f = *state;
@@ -440,6 +463,7 @@ int main(void)
         CASE(test_invalid_utf8_in_a_string_is_refused),
         CASE(test_a_zero_byte_in_a_string_is_refused),
         CASE(test_every_cut_of_a_message_is_refused_or_a_message),
+        CASE(test_a_txn_of_many_puts_may_fill_the_largest_request),
         CASE(test_depth_is_bounded),
         CASE(test_a_request_at_the_bound_can_be_read_as_an_entry),
         CASE(test_counts_and_memory_are_bounded),
