@@ -97,6 +97,14 @@ static bool is_from_runtime(const struct http1_request *req)
     return bytes_eq(http1_request_get(req, "Accept-Encoding"), bytes_str("gzip,br"));
 }
 
+/* Qt adds Accept-Language to every request. A page can neither set Connection, which browsers write
+ * in lower case, nor remove Accept. The first alone would not do, since a proxy may rewrite it. */
+static bool is_from_qt(const struct http1_request *req)
+{
+    return !has_field(req, "Accept") &&
+           bytes_eq(http1_request_get(req, "Connection"), bytes_str("Keep-Alive"));
+}
+
 /* A page can change most headers of its requests, in Firefox also the User-Agent. But the Fetch
  * standard keeps it from setting or removing Origin, Accept-Encoding and Sec-Fetch-*, and it can
  * give Accept-Language another value, but cannot remove that header. */
@@ -109,7 +117,7 @@ bool http1_is_from_browser(const struct http1_request *req)
     if (has_field(req, "Origin")) return has_language || find(agent, "Mozilla/") != NULL;
     /* A browser may be set to no language. Each names Gecko, unlike the libraries that only begin
      * their agent with Mozilla/. */
-    return (has_language || find(agent, "Gecko") != NULL) &&
+    return ((has_language && !is_from_qt(req)) || find(agent, "Gecko") != NULL) &&
            (bytes_eq(req->method, bytes_str("GET")) || bytes_eq(req->method, bytes_str("HEAD")));
 }
 

@@ -16,19 +16,19 @@
 
 struct row {
     enum http1_page_verdict verdict;
-    const char *host, *origin, *agent, *language, *mode, *site, *encoding;
+    const char *host, *origin, *agent, *language, *mode, *site, *encoding, *connection, *accept;
     const char *method; /* NULL: GET */
 };
 
 static void expect_rows(const struct http1_pages *pages, bool tls, const struct row *rows)
 {
     static const char *const NAMES[] = {
-        "host",           "origin",         "user-agent",     "accept-language",
-        "sec-fetch-mode", "sec-fetch-site", "accept-encoding"};
+        "host",           "origin",          "user-agent", "accept-language", "sec-fetch-mode",
+        "sec-fetch-site", "accept-encoding", "connection", "accept"};
     enum { FIELDS = sizeof NAMES / sizeof *NAMES };
     for (const struct row *r = rows; r->host != NULL; r++) {
-        const char *const values[] = {r->host, r->origin, r->agent,   r->language,
-                                      r->mode, r->site,   r->encoding};
+        const char *const values[] = {r->host, r->origin,   r->agent,      r->language, r->mode,
+                                      r->site, r->encoding, r->connection, r->accept};
         struct http1_field fields[FIELDS];
         struct http1_request req = {.method = bytes_str(r->method != NULL ? r->method : "GET"),
                                     .fields = fields};
@@ -137,11 +137,26 @@ static void programs_that_resemble_a_browser_may_use_any_name(void **state)
     expect_rows(&(struct http1_pages){0}, false, ROWS);
 }
 
+#define LIKE_QT .agent = "Mozilla/5.0", .language = "en,*"
+
+static void a_page_cannot_pass_for_qt(void **state)
+{
+    static const struct row ROWS[] = {
+        {ALLOWED, "any.example", LIKE_QT, .connection = "Keep-Alive"},
+        {REBOUND, "evil.example", LIKE_QT, .connection = "keep-alive"},
+        {REBOUND, "evil.example", LIKE_QT, .connection = "Keep-Alive", .accept = ""},
+        {REBOUND, "evil.example", "http://evil.example", LIKE_QT, .connection = "Keep-Alive"},
+        {REBOUND, "evil.example", PAGE, .connection = "Keep-Alive"},
+        {0}};
+    expect_rows(&(struct http1_pages){0}, false, ROWS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_foreign_origin_is_refused_with_and_without_tls),
         cmocka_unit_test(listed_origins_are_allowed),
+        cmocka_unit_test(a_page_cannot_pass_for_qt),
         cmocka_unit_test(only_browsers_need_a_known_name_and_only_without_tls),
         cmocka_unit_test(no_header_that_a_page_can_set_hides_its_browser),
         cmocka_unit_test(a_browser_without_a_language_is_known_by_its_agent),
