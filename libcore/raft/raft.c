@@ -134,17 +134,16 @@ bool raft__promotable(const struct raft *r)
     return pr != NULL && !pr->learner && r->log.snapshot == NULL;
 }
 
-/* In the paper a server uses the newest configuration in its log; here, as upstream has it, the newest that it applied. Who has
- * a committed one still to apply would ask for the votes of an old quorum. */
-static bool unapplied_conf_change(const struct raft *r)
+/* Returns the first change of members up to `last` that is not applied, or NULL. */
+static const struct raft_entry *unapplied_conf_change(const struct raft *r, raft_index last)
 {
     ASSERT(r->log.applied <= r->log.committed);
     raft_index i = r->log.applied;
     if (i < r->log.before_index) i = r->log.before_index;
     if (i < r->restored_conf_index) i = r->restored_conf_index;
-    for (i++; i <= r->log.committed; i++)
-        if (raft__log_at(&r->log, i)->type != RAFT_ENTRY_NORMAL) return true;
-    return false;
+    for (i++; i <= last; i++)
+        if (raft__log_at(&r->log, i)->type != RAFT_ENTRY_NORMAL) return raft__log_at(&r->log, i);
+    return NULL;
 }
 
 void raft__hup(struct raft *r, enum raft__campaign kind)
@@ -164,7 +163,9 @@ void raft__hup(struct raft *r, enum raft__campaign kind)
                        r->opts.id, r->term);
         return;
     }
-    if (unapplied_conf_change(r)) {
+    /* In the paper a server uses the newest configuration in its log; here, as upstream has it, the
+     * newest that it has applied. With a committed one still to apply, it would ask an old quorum. */
+    if (unapplied_conf_change(r, r->log.committed) != NULL) {
         raft__log_line(r, LOG_WARN,
                        "%" PRIx64 " cannot campaign at term %" PRIu64
                        " since there are still pending configuration changes to apply",
@@ -228,6 +229,29 @@ static uint64_t match_of(const void *arg, raft_id id)
     return pr->match;
 }
 
+/* Returns how far the entries up to `agreed`, which a quorum has, may be committed. Those after a
+ * removal also need a quorum of the voters that remain. Otherwise one of two remaining voters could
+ * lack committed writes, and a forced start relies on it having all (storage/force.h). The removal
+ * itself needs no more than any entry, and a leader has at most one change to apply. */
+static raft_index limit_by_removal(const struct raft *r, raft_index agreed)
+{
+    ASSERT(agreed > r->log.committed);
+    const struct raft_entry *e = unapplied_conf_change(r, r->pending_conf_index);
+    struct raft_conf_change cc;
+    if (e == NULL || e->index >= agreed || e->type != RAFT_ENTRY_CONF_CHANGE ||
+        raft_conf_change_decode(e, &cc) < 0 || cc.changes[0].type != RAFT_CONF_REMOVE_NODE)
+        return agreed;
+    raft_id remaining[RAFT_MEMBERS_MAX];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < r->trk.conf.voter_count; i++) {
+        const raft_id id = r->trk.conf.voters[i];
+        if (id != cc.changes[0].node_id) remaining[count++] = id;
+    }
+    const raft_index held = raft__majority_index(remaining, count, match_of, &r->trk);
+    if (held >= agreed) return agreed;
+    return held > e->index ? held : e->index;
+}
+
 /* Paper 5.4.2: "only log entries from the leader's current term are committed by counting replicas; once an
  * entry from the current term has been committed in this way, then all prior entries are committed
  * indirectly". */
@@ -237,6 +261,8 @@ bool raft__maybe_commit(struct raft *r)
     raft_index i = raft__joint_index(&r->trk.conf, match_of, &r->trk);
     if (i == UINT64_MAX || i <= r->log.committed || !raft__log_match(&r->log, i, r->term))
         return false;
+    if (!r->opts.upstream_votes) i = limit_by_removal(r, i);
+    if (i <= r->log.committed) return false;
     raft__log_commit_to(&r->log, i);
     return true;
 }

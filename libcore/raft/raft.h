@@ -39,7 +39,7 @@ struct raft_opts {
     bool lease_based_reads;           /* needs check_quorum */
     bool upstream_votes;              /* scenario driver only: a candidate asks for votes before its
                                           term and log are on disk, and is not told of a higher
-                                          term; responses to messages of an earlier term count */
+                                          term; stale responses count, as do a leaving voter's */
     bool tell_repeated_acks;      /* scenario driver only: a line when storage repeats an index */
     bool apply_unstable;          /* committed entries are handed out before they are stable here */
     size_t message_bytes_max;     /* entries in one append; 0: none but one entry each */

@@ -59,13 +59,11 @@ static void check_commit(struct member *m, const struct raft_status *st, bool le
     for (raft_index i = from + 1; i <= to; i++)
         (void)check_committed(c, m->id, st->hard_state.term, i, raft_term_of(m->raft, i));
     if (!leads || to <= from) return;
-    raft_term term = raft_term_of(m->raft, to);
-    if (term != st->hard_state.term)
-        world_fail(m->w,
-                   "commit: leader %" PRIu64 " of term %" PRIu64 " counts entry %" PRIu64
-                   " of term %" PRIu64,
-                   m->id, st->hard_state.term, to, term);
-    check_quorum(m, to, term);
+    /* Paper 5.4.2: older entries are committed only through one of the leader's own term. Beside a
+     * removal, the commit index may stay before that one. */
+    while (to < st->last && raft_term_of(m->raft, to) != st->hard_state.term)
+        to++;
+    check_quorum(m, to, st->hard_state.term);
 }
 
 static raft_index first_written(const struct member_write *w)

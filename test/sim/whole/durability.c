@@ -29,7 +29,7 @@ static bool has_synced(const struct host *h, raft_index index, raft_term term)
 }
 
 /* The first entries are committed without a vote. A leader counts by the configuration that it has
- * applied, which may be the one before the model's. */
+ * applied, which may be the one before the model's. That does not suffice after a voter's removal. */
 void durability_check_quorum(struct host *h, const struct raft_entry *e)
 {
     struct sim *s = h->sim;
@@ -38,7 +38,9 @@ void durability_check_quorum(struct host *h, const struct raft_entry *e)
     for (raft_id id = 1; id < NET_HOSTS; id++) {
         if (has_synced(&s->hosts[id], e->index, e->term)) have |= model_bit(id);
     }
-    if (model_quorum(s->ref.now.conf, have) || model_quorum(s->ref.previous_conf, have)) return;
+    if (model_quorum(s->ref.now.conf, have)) return;
+    const bool has_shrunk = (s->ref.previous_conf.voters & ~s->ref.now.conf.voters) != 0;
+    if (!has_shrunk && model_quorum(s->ref.previous_conf, have)) return;
     world_fail(&s->world,
                "durability: member %" PRIu64 " applies entry %" PRIu64
                " before a quorum has synced it",

@@ -254,14 +254,6 @@ static void check_watchers(struct survivor *v)
     }
 }
 
-/* Three voters may have committed writes beside the removal that has left two. Nothing tells a
- * survivor that has got the removal, but not those writes (doc/reference/known-problems.md). */
-static bool has_just_shrunk(const struct ref *r)
-{
-    return __builtin_popcount(r->previous_conf.voters) == 3 &&
-           __builtin_popcount(r->now.conf.voters) == 2;
-}
-
 static void judge(struct survivor *v)
 {
     struct sim *s = v->host.sim;
@@ -270,7 +262,7 @@ static void judge(struct survivor *v)
     check_keys(v);
     if (raised && v->files.sendable.floor < v->state.consistent_index)
         violate(v, "would send its entries to a joiner, in place of its raised store");
-    if (!raised && (v->lacked_space || has_just_shrunk(&s->ref))) return;
+    if (!raised && v->lacked_space) return;
     check_watchers(v);
     if (!raised && s->ref.states[v->held].revision < s->ref.now.revision)
         violate(v, "gives the revisions of committed writes to others");
