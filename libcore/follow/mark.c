@@ -41,21 +41,36 @@ void follow_mark_set(struct follow_mark *m, const struct pb_kv *kv, bool deleted
     memcpy(m->key, kv->key.data, kv->key.len);
 }
 
-/* Returns whether one of the last events is of the same key and revision as `kv`. */
-static bool repeats(const struct pb_kv *kv, Mvccpb__Event *const *events, size_t count)
+void follow_mark_last(struct follow_mark *m, const struct pb_kv *kv, bool deleted,
+                      follow_earlier_fn earlier, void *arg)
 {
-    while (count > 0 && events[--count]->kv->mod_revision == kv->mod_revision) {
-        if (bytes_eq(pb_pair(events[count]->kv).key, kv->key)) return true;
+    struct pb_kv other;
+    while (deleted && earlier(arg, &other)) {
+        if (other.mod_revision == kv->mod_revision && bytes_eq(other.key, kv->key)) return;
     }
-    return false;
+    follow_mark_set(m, kv, deleted);
+}
+
+struct backwards {
+    Mvccpb__Event *const *events;
+    size_t at;
+};
+
+/* Ends with the revision, since a caller may mark each one of a long response. */
+static bool step_back(void *arg, struct pb_kv *out)
+{
+    struct backwards *b = arg;
+    if (b->at == 0) return false;
+    *out = pb_pair(b->events[--b->at]->kv);
+    return out->mod_revision == b->events[b->at + 1]->kv->mod_revision;
 }
 
 void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, size_t count)
 {
     if (count == 0) return;
     const struct pb_kv kv = pb_pair(events[count - 1]->kv);
-    const bool deleted = events[count - 1]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
-    if (!deleted || !repeats(&kv, events, count - 1)) follow_mark_set(m, &kv, deleted);
+    follow_mark_last(m, &kv, events[count - 1]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE,
+                     step_back, &(struct backwards){events, count - 1});
 }
 
 /* A put is read at its revision. A deleted key is absent there, and present just before. */

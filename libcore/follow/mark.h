@@ -29,8 +29,16 @@ struct follow_mark {
  * earlier event must be in the history too. */
 void follow_mark_set(struct follow_mark *m, const struct pb_kv *kv, bool deleted);
 
-/* The same for the last of `count` events, which are whole revisions. The mark also stays if that
- * event deletes a key which its own transaction has put, since no read may ever show such a key. */
+/* Gives another of the events before the last, in any order. Returns false once it has given at
+ * least those of the last one's revision. */
+typedef bool (*follow_earlier_fn)(void *arg, struct pb_kv *out);
+
+/* As follow_mark_set(), for the last event of whole revisions. The mark also stays if that event
+ * deletes a key which its own transaction has put, since no read may ever show such a key. */
+void follow_mark_last(struct follow_mark *m, const struct pb_kv *kv, bool deleted,
+                      follow_earlier_fn earlier, void *arg);
+
+/* The same for the last of `count` decoded events. */
 void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, size_t count);
 
 /* Fills in the read with the number `step`, from 0, which borrows `m`. Returns false if the mark

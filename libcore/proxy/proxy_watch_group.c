@@ -93,7 +93,8 @@ static int add_batch(struct feed *f, struct bytes response)
      * resumed after it would miss the other parts. */
     if (made.header.revision > made.last && made.header.revision - PART_REVISIONS >= f->next)
         made.header.revision = made.last;
-    made.mark = proxy__mark_new(hub->p, response, last);
+    const size_t earlier_bytes = made.events->len - pb_len_size(WATCHED_EVENTS, last.len);
+    made.mark = proxy__mark_new(hub->p, bytes_of(made.events->data, earlier_bytes), last);
     *b = made;
     list_push_back(&hub->batches, &b->link);
     f->next = b->last + 1;

@@ -18,29 +18,23 @@ struct mark {
     uint8_t packed[]; /* `len` bytes: a struct follow_mark, up to the end of its key */
 };
 
-/* A key that one transaction has put and deleted may never have been readable. */
-static bool is_put_too(struct bytes response, const struct pb_kv *deleted)
+static bool next_event(void *reader, struct pb_kv *out)
 {
-    struct pb_reader r = pb_reader_of(response);
     struct bytes event;
-    struct pb_kv kv;
-    while (proxy__next(&r, WATCHED_EVENTS, &event)) {
-        if (proxy__number(event, EVENT_TYPE) != EVENT_TYPE_DELETE &&
-            pb_kv_decode(proxy__field(event, EVENT_KV), &kv) == 0 &&
-            kv.mod_revision == deleted->mod_revision && bytes_eq(kv.key, deleted->key))
-            return true;
-    }
-    return false;
+    return proxy__next(reader, WATCHED_EVENTS, &event) &&
+           pb_kv_decode(proxy__field(event, EVENT_KV), out) == 0;
 }
 
-struct mark *proxy__mark_new(struct proxy *p, struct bytes response, struct bytes event)
+struct mark *proxy__mark_new(struct proxy *p, struct bytes earlier, struct bytes event)
 {
+    struct pb_reader r = pb_reader_of(earlier);
+    const bool deleted = proxy__number(event, EVENT_TYPE) == EVENT_TYPE_DELETE;
     struct follow_mark whole;
     struct pb_kv kv;
     whole.revision = 0;
     if (pb_kv_decode(proxy__field(event, EVENT_KV), &kv) == 0)
-        follow_mark_set(&whole, &kv, proxy__number(event, EVENT_TYPE) == EVENT_TYPE_DELETE);
-    if (whole.revision <= 0 || (whole.deleted && is_put_too(response, &kv))) return NULL;
+        follow_mark_last(&whole, &kv, deleted, next_event, &r);
+    if (whole.revision <= 0) return NULL;
     const size_t len = offsetof(struct follow_mark, key) + whole.key_len;
     struct mark *m = alloc_new(p->alloc, sizeof *m + len);
     if (m == NULL) return NULL;

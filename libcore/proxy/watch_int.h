@@ -158,8 +158,9 @@ int proxy__watcher_check_start(struct watcher *w);
 
 /* --- proxy_watch_mark.c ----------------------------------------------------------------------- */
 
-/* Gives the mark of the last event of `response`, or NULL if it has none or memory is short. */
-struct mark *proxy__mark_new(struct proxy *p, struct bytes response, struct bytes event);
+/* Gives the mark of a response's last event, or NULL if it has none or memory is short. `earlier`
+ * has the other events, as fields of a WatchResponse. */
+struct mark *proxy__mark_new(struct proxy *p, struct bytes earlier, struct bytes event);
 size_t proxy__mark_bytes(const struct mark *m);
 /* Drops the reference in `*slot`, and stores a new one to `m`. Either may be NULL. */
 void proxy__mark_set(struct mark **slot, struct mark *m);
