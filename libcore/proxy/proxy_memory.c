@@ -16,7 +16,7 @@ enum {
     BUSY_PERCENT = 75,
     LARGE_PERCENT = 90,
     LARGE_BYTES = 64 * 1024,
-    STORE_SHARE = 8, /* the cache, and the values of leasing, may each take an eighth */
+    STORE_SHARE = 8, /* the cache, leased values and watch positions each take an eighth at most */
     SHED_MS = 250,
     STALLED_MS = 2000, /* as at a member */
     WARNING_S = 10

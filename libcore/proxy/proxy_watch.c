@@ -453,6 +453,7 @@ int proxy__watches_open(struct proxy *p)
     map_bytes_init(&hub->groups, p->alloc, p->seed);
     map_bytes_init(&hub->trunks, p->alloc, p->seed);
     list_init(&hub->batches);
+    list_init(&hub->positions);
     list_init(&hub->broken);
     list_init(&hub->catching_up);
     list_init(&hub->asking);
@@ -469,6 +470,7 @@ void proxy__watches_close(struct proxy *p)
     if (hub == NULL) return;
     ASSERT(hub->groups.count == 0);
     ASSERT(hub->trunks.count == 0);
+    ASSERT(hub->position_bytes == 0);
     list_remove(&hub->progress.link);
     if (hub->refresh != NULL) loop_timer_close(hub->refresh);
     if (hub->tick != NULL) loop_timer_close(hub->tick);

@@ -20,6 +20,8 @@
 enum {
     WATCH_HISTORY_BYTES_MAX = 8 * 1024 * 1024, /* of all feeds; the oldest events are dropped */
     WATCH_CATCH_UP_BYTES = 1024 * 1024,        /* unsent, from which a catch-up feed pauses */
+    /* Of all connections: about 100,000 watchers of failed streams. The oldest are dropped. */
+    WATCH_POSITIONS_BYTES_MAX = 32 * 1024 * 1024,
     WATCH_NO_ID = -1
 };
 
@@ -36,6 +38,8 @@ struct watches {
     struct map_bytes trunks; /* of live feeds, by credentials */
     struct list batches;     /* of all feeds, oldest first */
     size_t history_bytes;
+    struct list positions; /* of all connections, oldest first */
+    size_t position_bytes;
     struct list broken;      /* watchers that resume at the next tick */
     struct list catching_up; /* catch-up feeds, which are asked for progress at each tick */
     struct list asking;      /* streams that wait for a progress response */
@@ -169,7 +173,7 @@ void proxy__watcher_check_mark(struct watcher *w);
 
 /* --- proxy_watch_position.c ------------------------------------------------------------------- */
 
-/* Keeps what a watcher of a failed stream has seen, unless memory is short. */
+/* Keeps what a watcher of a failed stream has seen, within the limit of positions. */
 void proxy__watcher_leave_position(const struct watcher *w);
 /* Gives that to a new watcher, if it continues such a one. */
 void proxy__watcher_take_position(struct watcher *w);

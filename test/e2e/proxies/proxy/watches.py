@@ -327,15 +327,44 @@ def streams_end_when_the_cluster_stays_away(folder):
     expect(led.end(), NO_LEADER)
 
 
+def raw_connection(proxy):
+    link = CLIENTS.enter_context(h2.connect(proxy, h2.PREFACE + h2.frame(h2.SETTINGS)))
+    return link, h2.frames(CLIENTS.enter_context(link.makefile("rb")))
+
+
+def await_end_of_stream(received):
+    next(flags for kind, flags, _, _ in received if kind == h2.HEADERS and flags & h2.END_STREAM)
+
+
+def positions_that_no_client_takes_over_make_room_for_new_ones(folder):
+    m, proxy, _, _ = setup(folder, "--memory-limit=64MiB")
+    link, received = raw_connection(proxy)
+    link.sendall(h2.headers(1, {":method": "POST", ":scheme": "http",
+                                ":path": "/etcdserverpb.Watch/Watch",
+                                "content-type": "application/grpc"}))
+    for i in range(800):  # 12 MiB of requests, of which an eighth of the limit may stay
+        create = message((1, message((1, "a"), (2, f"b{i:<16000}"))))
+        link.sendall(h2.frame(h2.DATA, 0, 1, len(create).to_bytes(5, "big") + create))
+        next(kind for kind, _, _, _ in received if kind == h2.DATA)
+    m.kill()
+    await_end_of_stream(received)
+    until(lambda: proxy.metric("etcd_grpc_proxy_held_bytes") < 11 << 20, "positions are dropped")
+    m.start()
+    proxy.wait_for("connected to an endpoint", 2)
+    expect_check_after_the_end_of_a_stream(folder, m, proxy)
+
+
 def a_client_that_resumes_after_its_stream_has_ended_is_checked(folder):
-    m, proxy, _, _ = setup(folder)
+    expect_check_after_the_end_of_a_stream(folder, *setup(folder)[:2])
+
+
+def expect_check_after_the_end_of_a_stream(folder, m, proxy):
     with paused(proxy):
         m.stop()
         copy_tree(m.data, f"{folder}/copy")
         m.start()
     lost = revision(client(m).put("k", "lost"))
-    link = CLIENTS.enter_context(h2.connect(proxy, h2.PREFACE + h2.frame(h2.SETTINGS)))
-    received = h2.frames(CLIENTS.enter_context(link.makefile("rb")))
+    link, received = raw_connection(proxy)
 
     def watch(stream, start):
         """Returns the response after that of the creation."""
@@ -349,7 +378,7 @@ def a_client_that_resumes_after_its_stream_has_ended_is_checked(folder):
 
     expect(watch(1, lost).events[0].value, "lost")
     m.kill()
-    next(flags for kind, flags, _, _ in received if kind == h2.HEADERS and flags & h2.END_STREAM)
+    await_end_of_stream(received)
     copy_tree(f"{folder}/copy", m.data)
     with paused(proxy):
         direct = client(m.start())
@@ -487,6 +516,7 @@ LONG = [streams_end_when_the_cluster_stays_away, only_streams_that_require_a_lea
         progress_that_overtakes_events_loses_none,
         a_member_that_lags_is_not_taken_for_a_restored_one,
         a_client_that_resumes_after_its_stream_has_ended_is_checked,
+        positions_that_no_client_takes_over_make_room_for_new_ones,
         a_restore_cancels_the_watches_that_were_not_read]
 NEED_OUR_MEMBERS = [a_restore_cancels_the_watches_that_it_has_passed,  # upstream's have no lineage
                     a_watcher_of_an_abandoned_history_is_canceled]
