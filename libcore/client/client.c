@@ -176,10 +176,12 @@ int client_status_set(struct client_status *st, int rc)
     return rc;
 }
 
-/* Upstream's gRPC proxy passes a member's error on with its text, but with the code Unknown. */
+/* Upstream's gRPC proxy passes a member's error on with its text, but with the code Unknown.
+ * A learner of upstream 3.4 or 3.5 refuses a request with the code Unavailable. */
 static bool may_have_code(int rc, enum grpc_code code)
 {
     return err_grpc_code(rc) == code ||
+           (code == GRPC_UNAVAILABLE && rc == E_NOT_SUPPORTED_FOR_LEARNER) ||
            (code == GRPC_UNKNOWN && strncmp(err_text(rc), "etcdserver: ", 12) == 0);
 }
 

@@ -25,20 +25,16 @@ bool client_needs_login(const struct client *c, int rc)
     return has_password(c) && !c->logging_in && client_login_cures(rc, c->user.token.len > 0);
 }
 
-static bool is_error(enum grpc_code code, struct bytes text, int rc)
-{
-    return code == err_grpc_code(rc) && bytes_eq(text, bytes_str(err_text(rc)));
-}
-
 bool client_try_elsewhere(enum grpc_code code, struct bytes text)
 {
-    return is_error(code, text, E_NOT_SUPPORTED_FOR_LEARNER) ||
-           is_error(code, text, E_STEPPED_ASIDE);
+    const int rc = client_error(code, text);
+    return rc == E_NOT_SUPPORTED_FOR_LEARNER || rc == E_STEPPED_ASIDE;
 }
 
 bool client_may_repeat(enum client_repeat repeat, const struct client_failure *f)
 {
     if (f->unprocessed || (!f->alone && client_try_elsewhere(f->code, f->text))) return true;
+    if (client_error(f->code, f->text) == E_NOT_SUPPORTED_FOR_LEARNER) return false;
     if (f->code == GRPC_UNAVAILABLE) return repeat >= CLIENT_REPEAT_READ;
     if (f->code == GRPC_OK || f->code == GRPC_INTERNAL || f->code == GRPC_CANCELED)
         return repeat >= CLIENT_REPEAT_STREAM;

@@ -159,12 +159,13 @@ static void a_member_that_refuses_does_not_hide_one_that_was_late(void **state)
     fake_stop(refuser);
 }
 
-static void a_learner_is_passed_over(void **state)
+static void expect_learner_passed_over(enum grpc_code code)
 {
-    static const char BODY[] = "\11etcdserver: rpc not supported for learner";
+    char body[128];
+    (void)snprintf(body, sizeof body, "%c%s", code, err_text(E_NOT_SUPPORTED_FOR_LEARNER));
     struct fake *a = fake_start("127.0.0.1:0");
     struct kit *k = kit_of(a->address);
-    assert_int_equal(kit_call(k, "/t.T/Fail", READ, bytes_str(BODY), 0),
+    assert_int_equal(kit_call(k, "/t.T/Fail", READ, bytes_str(body), 0),
                      E_NOT_SUPPORTED_FOR_LEARNER);
     assert_int_equal(atomic_load(&a->calls), 1);
     kit_free(k);
@@ -174,11 +175,17 @@ static void a_learner_is_passed_over(void **state)
     int calls = 1;
     do {
         assert_true(++calls < 10);
-        assert_true(kit_call(k, "/t.T/Fail", WRITE, bytes_str(BODY), 100 * MS << calls) < 0);
+        assert_true(kit_call(k, "/t.T/Fail", WRITE, bytes_str(body), 100 * MS << calls) < 0);
     } while (atomic_load(&a->calls) + atomic_load(&b->calls) <= calls);
     kit_free(k);
     fake_stop(a);
     fake_stop(b);
+}
+
+static void a_learner_is_passed_over(void **state)
+{
+    expect_learner_passed_over(GRPC_FAILED_PRECONDITION);
+    expect_learner_passed_over(GRPC_UNAVAILABLE); /* upstream 3.4 and 3.5 */
 }
 
 static void a_write_leaves_a_member_that_has_stepped_aside(void **state)

@@ -104,6 +104,16 @@ def the_tools_skip_upstreams_learner(folder):
     expect_in("was skipped", cluster.ctl(ROOT, "doctor").stdout)
 
 
+def the_tools_skip_an_old_learner(folder, release):
+    program = upstream(release)
+    cluster = Cluster(folder, "--strict-reconfig-check=false", programs=[program], size=1).start()
+    learner = cluster.add(learner=True, program=program).start()
+    for command in ("defrag", "endpoint hashkv", "endpoint health"):
+        done = cluster.ctl(*command.split(), "--cluster")
+        expect(done.returncode, 0, done.stderr)
+        expect_in(f"Skipped http://{learner.endpoint}", done.stderr)
+
+
 def a_stopped_learner_is_not_promoted(folder):
     """Its log is long enough, but the new majority of two would need its vote."""
     cluster = Cluster(folder, size=1).start()
@@ -127,3 +137,6 @@ def register(tap):
     tap.case("learners: a watch resumes at one that lags", a_watch_resumes_at_a_learner_that_lags)
     tap.long_case("learners: no watch while cut off", a_learner_that_is_cut_off_feeds_no_watch)
     tap.long_case("learners: the tools skip upstream's", the_tools_skip_upstreams_learner)
+    for release in ("ETCD_34", "ETCD_35"):
+        tap.long_case(f"learners: the tools skip one of {release}", the_tools_skip_an_old_learner,
+                      release)
