@@ -4,6 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/prefix.h"
 #include "base/text.h"
 #include "pb/pack.h"
 
@@ -102,16 +103,11 @@ static const uint8_t ZERO[2] = {0, 0};
 
 int cli_prefix_end(struct bytes prefix, struct arena *arena, struct bytes *out)
 {
-    size_t len = prefix.len;
-    while (len > 0 && prefix.data[len - 1] == 0xff)
-        len--;
-    *out = bytes_of(ZERO, 1);
-    if (len == 0) return 0;
-    uint8_t *last = arena_zero(arena, len + 1);
-    if (last == NULL) return E_NOMEM;
-    memcpy(last, prefix.data, len);
-    last[len - 1]++;
-    *out = bytes_of(last, len);
+    const struct alloc alloc = arena_alloc(arena);
+    struct buf end;
+    buf_init(&end, &alloc, prefix.len + sizeof ZERO);
+    if (prefix_put_end(&end, prefix) < 0 || buf_put_u8(&end, 0) < 0) return E_NOMEM;
+    *out = bytes_of(end.data, end.len - 1);
     return 0;
 }
 

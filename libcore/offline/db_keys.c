@@ -13,6 +13,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/prefix.h"
 #include "offline/db_rows.h"
 
 enum { REV_TAIL_BYTES = 17, LENGTH_BYTES = 2, KEY_BYTES_MAX = 64 << 20 };
@@ -320,7 +321,7 @@ int offline_keys_rows(struct offline_db *db, struct bytes prefix, offline_row_fn
     struct buf end;
     buf_init(&end, opts->alloc, KEY_BYTES_MAX);
     buf_init(&p.record, opts->alloc, (size_t)2 * KEY_BYTES_MAX);
-    int rc = offline_prefix_end(prefix, &end);
+    int rc = prefix_put_end(&end, prefix);
     range.end = buf_bytes(&end);
     if (rc == 0) rc = offline__marks_read(db, &marks, em);
     if (rc == 0) rc = offline_sort_new(opts, 0, &p.all, em);

@@ -42,7 +42,4 @@ typedef int (*offline_row_fn)(void *arg, struct bytes key, uint64_t bytes, bool 
 int offline_keys_rows(struct offline_db *db, struct bytes prefix, offline_row_fn each, void *arg,
                       struct errmsg *em);
 
-/* The end of a range of all keys that begin with `prefix`, in `out`; one zero byte when there is none. E_NOMEM. */
-int offline_prefix_end(struct bytes prefix, struct buf *out);
-
 #endif

@@ -1,6 +1,8 @@
 /* Both walks keep a stack of open messages, so that nothing recurses over a client's input. */
 #include "proxy/keys.h"
 
+#include "base/prefix.h"
+
 enum { CHILD_FIELDS = 5 };
 
 static const struct layout {
@@ -73,10 +75,7 @@ static struct key_range range_of(enum shape shape, struct bytes msg)
 
 void proxy__put_prefix_end(struct pb_writer *w, struct bytes prefix)
 {
-    while (prefix.len > 0 && prefix.data[prefix.len - 1] == UINT8_MAX)
-        prefix.len--;
-    pb_add_raw(w, prefix.len > 0 ? prefix : bytes_of("", 1));
-    if (w->rc == 0 && prefix.len > 0) w->buf.data[w->buf.len - 1]++;
+    if (w->rc == 0) w->rc = prefix_put_end(&w->buf, prefix);
 }
 
 void proxy__put_prefixed(struct pb_writer *w, struct bytes prefix, struct key_range range,

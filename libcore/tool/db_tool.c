@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/prefix.h"
 #include "base/text.h"
 #include "offline/db_keys.h"
 #include "offline/db_status.h"
@@ -444,7 +445,7 @@ static int get_range(const struct cli_call *call, const struct offline_get_value
     o->revision = v->revision;
     o->key = call->args.items[1];
     if (call->args.count == 3) o->end = call->args.items[2];
-    int rc = v->prefix ? offline_prefix_end(o->key, end) : 0;
+    int rc = v->prefix ? prefix_put_end(end, o->key) : 0;
     if (rc == 0 && v->from_key) rc = buf_put_u8(end, 0);
     if (end->len > 0) o->end = buf_bytes(end);
     return rc < 0 ? out_of_memory(em) : CLI_OK;
@@ -511,7 +512,7 @@ static int open_prefix(struct offline_tool *t, struct offline_db *db, struct byt
 {
     struct buf end;
     buf_init(&end, t->opts.alloc, SIZE_MAX / 2);
-    int rc = offline_prefix_end(prefix, &end);
+    int rc = prefix_put_end(&end, prefix);
     const struct offline_keys_opts o = {
         .key = prefix, .end = buf_bytes(&end), .revision = revision};
     if (rc < 0)

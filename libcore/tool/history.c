@@ -10,6 +10,7 @@
 
 #include "base/endian.h"
 #include "base/err.h"
+#include "base/prefix.h"
 #include "pb/wire.h"
 #include "print/value_diff.h"
 
@@ -37,7 +38,7 @@ int offline_history_init(struct offline_history *h, struct bytes key)
         return cli_fail(h->em, CLI_BAD_ARGS, "the key is empty; add --prefix to select all keys");
     if (h->format != CLI_SIMPLE && h->format != CLI_JSONL)
         return cli_fail(h->em, CLI_BAD_FEATURE, "history supports the formats simple and jsonl");
-    if (h->values->prefix && offline_prefix_end(key, &h->end) < 0)
+    if (h->values->prefix && prefix_put_end(&h->end, key) < 0)
         return cli_fail(h->em, CLI_ERROR, "%s", err_text(E_NOMEM));
     h->range.key = key.len > 0 ? key : bytes_of("", 1);
     h->range.end = buf_bytes(&h->end);

@@ -1,7 +1,7 @@
-/* The end of a prefix's range. It stands alone, so that etcd-ctl links no store with it. */
-#include "offline/db_keys.h"
+/* The range of a prefix; see prefix.h. */
+#include "base/prefix.h"
 
-int offline_prefix_end(struct bytes prefix, struct buf *out)
+int prefix_put_end(struct buf *out, struct bytes prefix)
 {
     size_t len = prefix.len;
     while (len > 0 && prefix.data[len - 1] == 0xFF)
