@@ -342,13 +342,13 @@ def positions_that_no_client_takes_over_make_room_for_new_ones(folder):
     link.sendall(h2.headers(1, {":method": "POST", ":scheme": "http",
                                 ":path": "/etcdserverpb.Watch/Watch",
                                 "content-type": "application/grpc"}))
-    for i in range(800):  # 12 MiB of requests, of which an eighth of the limit may stay
+    for i in range(1200):  # 18 MiB of requests; 8 MiB may stay, beside 4 MiB of idle buffers
         create = message((1, message((1, "a"), (2, f"b{i:<16000}"))))
         link.sendall(h2.frame(h2.DATA, 0, 1, len(create).to_bytes(5, "big") + create))
         next(kind for kind, _, _, _ in received if kind == h2.DATA)
     m.kill()
     await_end_of_stream(received)
-    until(lambda: proxy.metric("etcd_grpc_proxy_held_bytes") < 11 << 20, "positions are dropped")
+    until(lambda: proxy.metric("etcd_grpc_proxy_held_bytes") < 15 << 20, "positions are dropped")
     m.start()
     proxy.wait_for("connected to an endpoint", 2)
     expect_check_after_the_end_of_a_stream(folder, m, proxy)
