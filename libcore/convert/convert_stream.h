@@ -7,8 +7,8 @@
 #include "backend/row_stream.h"
 #include "convert/convert.h"
 
-/* Yields the next piece of the stream, valid until the next call and empty at the end, or returns an
- * error. `unwritten_bytes` of the earlier pieces take no disk space yet. */
+/* Yields the next piece of the stream, valid until the next call and empty at the end, or returns
+ * an error. `unwritten_bytes` of the earlier pieces take no disk space yet. */
 typedef int (*convert_piece_fn)(void *arg, uint64_t unwritten_bytes, struct bytes *piece);
 
 /* Makes the store `to`, and syncs it, but not its directory. `next` gets `o->arg`; `o->progress`

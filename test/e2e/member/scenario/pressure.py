@@ -35,7 +35,8 @@ class Writer:
         for first in range(0, 10000000, 4000):
             if self.over.is_set():
                 return
-            done = self.m.ctl("import", "--null", "--batch", "50", check=False, input=pairs(first, 4000))
+            done = self.m.ctl("import", "--null", "--batch", "50", check=False,
+                              input=pairs(first, 4000))
             if done.returncode != 0 and REFUSED not in done.stderr:
                 self.wrong.append(done)
 
