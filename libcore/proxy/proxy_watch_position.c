@@ -4,7 +4,7 @@
  * watcher takes the position over, and so is checked like one that was never away. A position only
  * cancels a watcher if history was rewritten, and no more watchers than have left it.
  *
- * A client need not come back, so the oldest positions of all connections make room for new ones. */
+ * A client need not return, so the oldest positions of all connections make room for new ones. */
 #include "proxy/watch_int.h"
 
 #include <string.h>

@@ -164,7 +164,7 @@ void raft__hup(struct raft *r, enum raft__campaign kind)
         return;
     }
     /* In the paper a server uses the newest configuration in its log; here, as upstream has it, the
-     * newest that it has applied. With a committed one still to apply, it would ask an old quorum. */
+     * newest that it has applied. With a committed one unapplied, it would ask an old quorum. */
     if (unapplied_conf_change(r, r->log.committed) != NULL) {
         raft__log_line(r, LOG_WARN,
                        "%" PRIx64 " cannot campaign at term %" PRIu64

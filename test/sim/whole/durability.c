@@ -29,7 +29,7 @@ static bool has_synced(const struct host *h, raft_index index, raft_term term)
 }
 
 /* The first entries are committed without a vote. A leader counts by the configuration that it has
- * applied, which may be the one before the model's. That does not suffice after a voter's removal. */
+ * applied, which may be the one before the model's. That is too little after a voter's removal. */
 void durability_check_quorum(struct host *h, const struct raft_entry *e)
 {
     struct sim *s = h->sim;
