@@ -58,7 +58,6 @@ CASES = (
     ("flags", "--check-config never starts a member", "check-config"),
     ("overload", "reserve: each stage refuses more and it ends by itself", "quota-reserve"),
     ("overload", "history: a burst raises an alarm that ends by itself", "quota-compaction"),
-    ("scenario", "quota: free pages do not count", "quota-backend-in-use"),
     ("store", "automatic: a cluster that filled its quota with history recovers",
      "auto-disarm auto-defrag-delay"),
     ("store", "automatic: a large store shrinks and a clients defrag succeeds beside an old read",
