@@ -153,9 +153,12 @@ static bool overgrows(const struct rpc_reader *r)
 {
     if (r->amount == 0 || r->holding != RPC_HOLDS_SNAPSHOT || is_replaced(r)) return false;
     const struct rpc_store_space now = r->member->readers->measure(r->member->arg);
-    return now.file_bytes > r->space.file_bytes && now.file_bytes > now.quota_bytes &&
-           now.in_use_bytes < now.quota_bytes &&
-           (now.stalled || now.disk_room_bytes < LAST_DISK_BYTES);
+    const int64_t excess = now.file_bytes - now.quota_bytes;
+    if (now.file_bytes <= r->space.file_bytes || excess <= 0 || now.in_use_bytes >= now.quota_bytes)
+        return false;
+    /* The first comes before the end of the map (backend_map_bytes()), unless that is limited. */
+    return excess - LAST_DISK_BYTES > now.quota_bytes || now.disk_room_bytes < LAST_DISK_BYTES ||
+           now.stalled;
 }
 
 static const char *reason_of(struct rpc_reader *r)

@@ -145,7 +145,11 @@ static void beyond_the_quota_no_snapshot_may_stop_the_commits(void **state)
     assert_true(rpc__reader_must_end(&r, false));
     assert_false(rpc__reader_must_end(&old, false));
     w->space.stalled = false;
+    w->space.file_bytes = (2 * 900 + 128) * MIB;
     assert_false(rpc__reader_must_end(&r, false));
+    w->space.file_bytes++;
+    assert_true(rpc__reader_must_end(&r, false));
+    w->space.file_bytes = 901 * MIB;
     w->space.disk_room_bytes = 127 * MIB;
     assert_true(rpc__reader_must_end(&r, false));
     w->space.in_use_bytes = 900 * MIB;
