@@ -200,7 +200,7 @@ void apply_set_compacting(struct apply *a, bool compacting);
 /* Whether `cost` (apply/check.h) fits; a cost of 0 always does. What a proposer asks before it
  * proposes. */
 bool apply_quota_has_room(const struct apply *a, uint64_t cost);
-/* Returns true if the size is at least half of the quota. Nothing should then delay a compaction. */
+/* Returns true from half of the quota on. Nothing should then delay a compaction. */
 bool apply_quota_is_half_used(const struct apply *a);
 
 #endif

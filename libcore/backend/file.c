@@ -234,7 +234,7 @@ static int take_record(struct backend_file *f, struct bytes name, struct bytes v
         return file__bad(f, f->meta.main.root, "a table's record is damaged");
     f->table[i] = r;
     f->info.row_count[i] = r.rows;
-    f->info.table_page_count += r.branch_pages + r.leaf_pages + r.overflow_pages;
+    f->info.used_pages += r.branch_pages + r.leaf_pages + r.overflow_pages;
     return 0;
 }
 

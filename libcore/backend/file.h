@@ -39,7 +39,7 @@ struct backend_file_info {
     uint64_t plain_bytes; /* format 2: about what the rows take without compression */
     uint32_t page_bytes;
     uint64_t page_count; /* last used page + 1 */
-    uint64_t table_page_count; /* the pages that the tables use */
+    uint64_t used_pages; /* by the tables */
     uint64_t txn_id;
     uint64_t row_count[TABLE_COUNT];
 };

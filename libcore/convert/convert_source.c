@@ -89,7 +89,7 @@ static int open_lmdb(struct convert_source *s, struct errmsg *em)
     s->format = info->format;
     s->page_bytes = info->page_bytes;
     s->total_bytes = info->page_count * info->page_bytes;
-    s->in_use_bytes = info->table_page_count * info->page_bytes;
+    s->in_use_bytes = info->used_pages * info->page_bytes;
     s->plain_bytes = info->plain_bytes;
     s->face = backend_file_face(s->lmdb);
     return 0;

@@ -332,8 +332,8 @@ static void test_a_txn_of_many_puts_may_fill_the_largest_request(void **state)
     buf_init(&f->out, &f->heap.alloc, WAL_RECORD_BYTES_MAX);
     for (int i = 0; i < PUTS; i++)
         assert_int_equal(0, pb_pack(&txn.base, &f->out));
-    assert_int_equal(0, pb_scan(txn.base.descriptor, buf_bytes(&f->out), &pb_bounds_txn, NULL, &cost,
-                                &f->em));
+    const struct bytes in = buf_bytes(&f->out);
+    assert_int_equal(0, pb_scan(txn.base.descriptor, in, &pb_bounds_txn, NULL, &cost, &f->em));
 }
 
 static void test_depth_is_bounded(void **state)

@@ -1,4 +1,4 @@
-"""What a member does when memory, or the store, is nearly full: --memory-limit, the quota, warnings."""
+"""What a member does when memory or the store is nearly full: --memory-limit, and the quota."""
 import re
 import subprocess
 import threading
