@@ -1,4 +1,4 @@
-/* Plays operators' stories on simulated members; see doc/dev/simulation.md. */
+/* Plays operators' stories on simulated members; see test/sim/README.md. */
 #include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>

@@ -44,8 +44,8 @@ def dead_links(root, page):
 
 def broken_in_pages(root):
     broken = []
-    for page in files(root, "*.md", "doc/**/*.md", "completion/*.md", "test/bench/*.md",
-                      "test/spec/*.md"):
+    for page in files(root, "*.md", "doc/**/*.md", "completion/*.md",
+                      "test/spec/*.md", "test/*/README.md", "test/e2e/*/*/README.md"):
         broken += dead_links(root, page)
         broken += [f"{os.path.relpath(page, root)}: {path}"
                    for path in CITED_PATH.findall(read(page))

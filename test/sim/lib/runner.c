@@ -91,7 +91,7 @@ static void print_usage(FILE *to, const char *name)
     (void)fprintf(
         to,
         "usage: %s [OPTION...] [FIRST [COUNT]]\n"
-        "Runs COUNT seeds from FIRST on (100 from 1); see doc/dev/simulation.md.\n"
+        "Runs COUNT seeds from FIRST on (100 from 1); see test/sim/README.md.\n"
         "  --trace           print the history of one seed\n"
         "  --time SECONDS    the virtual length of each history\n"
         "  --seconds N       run seeds for N seconds instead of COUNT\n"

@@ -1,4 +1,4 @@
-/* The simulator of operators' stories (doc/dev/simulation.md): machines with volumes, on which the
+/* The simulator of operators' stories (test/sim/README.md): machines with volumes, on which the
  * real node runs. Unlike in whole/, several clusters with the same IDs may exist at once.
  *
  * Everything is allocated from the story's region, and freed with it. */

@@ -1,4 +1,4 @@
-/* The steps of a story, as doc/dev/simulation.md lists them. */
+/* The steps of a story, as test/sim/README.md lists them. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 /* What a start must make durable before the member relies on it. The simulator covers the rest of
- * the module (doc/dev/simulation.md). */
+ * the module (test/sim/README.md). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -19,7 +19,7 @@ ENDS_EARLY = {"TestEtctlutlMigrate"}
 # Upstream skips a test if a goroutine of its own set-up lasts 10 ms too long. No server has run.
 NOT_BEGUN = "Found leaked goroutined BEFORE test"  # foreign text
 STARTS_MAX = 3
-# Shell commands that bring about what a test takes for granted; see doc/dev/upstream-tests.md.
+# Shell commands that bring about what a test takes for granted; see test/upstream/README.md.
 KEEP_WRITING = ('{ while sleep 0.5; do "$BINARIES/etcdctl" --endpoints=127.0.0.1:20000 put k v; '
                 "done >/dev/null 2>&1 & }")
 SETUP = {

@@ -25,7 +25,7 @@ CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # It waits for a debug line of Go that only the FAILPOINTS=1 build imitates. It also expects a
 # member to see the address that the client dialled, which no proxy allows.
 TEST_BUILD_ONLY = {"TestAuthority"}
-# These race a clock, and lose if another test takes the processors. See doc/dev/upstream-tests.md.
+# These race a clock, and lose if another test takes the processors. See test/upstream/README.md.
 ALONE = re.compile(r"TestWatchDelay|TestCtlV3AuthFromKeyPerm"
                    r"|TestCtlV3AuthCertCNWithWithConcurrentOperation")
 

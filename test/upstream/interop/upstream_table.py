@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Judges the results of upstream's tests, and prints the counts of doc/dev/upstream-tests.md.
+"""Judges the results of upstream's tests, and prints the counts of test/upstream/README.md.
 
 Usage: upstream_table.py RESULTS [explain]
 
