@@ -8,7 +8,12 @@
  *     dense      zstd, level 1   zstd, level 1, with the dictionary, or without if that is smaller
  *
  * Readers accept each codec of their format in any row, so these choices can change without a new
- * format. doc/decisions/store.md has the reasons for them. */
+ * format. doc/decisions/store.md has the reasons for them.
+ *
+ * A store that is converted or restored gets zstd if it would otherwise be likely to exceed half
+ * the quota, and one that is received uncompressed if that size exceeds it. If the result of an
+ * offline tool fills more than half of a smaller quota, the member recompresses it before it
+ * serves. These jobs always complete, even if the store then reaches the quota. */
 #include <zstd.h>
 
 #include "backend/dictionary.h"

@@ -1,7 +1,13 @@
 /* The choice of a backup; see choose.h.
  *
  * Each lineage has a *head*, its newest good backup that fits the request, and with an archive a
- * *base*, the newest from which the archive can reach the target. */
+ * *base*, the newest from which the archive can reach the target.
+ *
+ * A lineage is the latest only if it began last by both the clock and the sequence numbers. The
+ * user must choose if none did; if a backup that fits the target is newer than the replay's result,
+ * or of a later lineage than the archive's; and if both the archive and one that was set aside have
+ * a backup for the wished index, since indexes begin again at a restore. If the archived member has
+ * moved to upstream and back, its backups from both lineages count. */
 #include "backup/choose.h"
 
 #include <inttypes.h>

@@ -1,4 +1,9 @@
-/* The decisions of a repair (health/repair.h), in the damaged member and in its donor. */
+/* The decisions of a repair (health/repair.h), in the damaged member and in its donor.
+ *
+ * A member does not resume applying if it has restarted with damage that hides a key, or in the
+ * middle of a change of members. It can identify a damaged row's key unless more than one byte is
+ * wrong in the row's first record. It exits if the damage is in the rows that every commit
+ * rewrites. */
 #include "health/health_int.h"
 #include "health/repair.h"
 

@@ -1,4 +1,9 @@
-/* The admission of writes; see node/node_admit.h. */
+/* The admission of writes; see node/node_admit.h.
+ *
+ * A put costs its key and its value, plus 256 bytes. With ignore_value, the stored value counts.
+ * With ignore_lease, a value must lose 12 bytes to be sure to count as shrinking. A member cannot
+ * see the writes in flight at its peers, so in a cluster of three it counts each of its own as nine
+ * times its size. */
 #include "node/node_admit.h"
 
 #include "apply/apply.h"

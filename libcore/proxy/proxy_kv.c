@@ -2,7 +2,11 @@
  *
  * The proxy cannot know a cluster's permissions, so it asks before it serves a stored response.
  * Callers without a token share their requests (proxy_anonymous.c), for responses that such a
- * caller has already been given. */
+ * caller has already been given.
+ *
+ * A client that reads in pages asks for the later pages at the revision of the first. So before a
+ * cached response with `more` is served, a member checks that its revision is not compacted. If it
+ * is, or if that member has not reached the revision, the read is forwarded. */
 #include "etcdserverpb.pb-c.h"
 #include "pb/shared_watch.h"
 #include "proxy/endpoint.h"

@@ -3,7 +3,11 @@
  *
  *    75 %  new calls, requests and watchers are refused, and stalled responses are cancelled
  *    90 %  large blocks are refused, which fails the one call that needs such a block
- *   100 %  all blocks are refused, which may also cost a connection */
+ *   100 %  all blocks are refused, which may also cost a connection
+ *
+ * Each client connection has at most 128 ranges, transactions and writes with prev_kv in flight,
+ * and none begins while 16 MiB of responses are unread. Streams, and range responses above 4 MiB,
+ * pass at the client's pace; one that is not read takes about 1.5 MiB. */
 #include "proxy/proxy_int.h"
 
 #include "base/assert.h"

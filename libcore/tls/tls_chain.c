@@ -3,7 +3,9 @@
  * X509_verify_cert() commits to one issuer at each step, chosen by names and key IDs. Go tries
  * every certificate that has the issuer's name, and so does this search: depth first, in Go's order
  * and with Go's limit, so that both give up at the same candidate. Messages begin with Go's texts.
- */
+ *
+ * Unlike Go, we refuse more than 256 presented certificates and, below name constraints, a quoted
+ * mailbox or an IPv4 address inside an IPv6 one. A leaf's key usage is ignored, as in Go. */
 #include "base/assert.h"
 #include "tls/chain_int.h"
 #include "tls/tls.h"

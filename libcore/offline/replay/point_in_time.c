@@ -1,4 +1,10 @@
-/* Point-in-time recovery: checks that a WAL continues a snapshot, and applies it to a copy. */
+/* Point-in-time recovery: checks that a WAL continues a snapshot, and applies it to a copy.
+ *
+ * A WAL does not continue a snapshot if its member is not in the snapshot; if its entry at the
+ * snapshot's consistent index has another term, is missing, or removes a member that the snapshot
+ * has; if its lineage is not the manifest's; or if its writes before the snapshot do not lead to
+ * the snapshot's last revision. If all of those writes may have failed, a snapshot that the user
+ * has named is replayed with a warning. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -1,4 +1,9 @@
-/* The corruption checks (server/health/corrupt.h). */
+/* The corruption checks (server/health/corrupt.h).
+ *
+ * The hash must be upstream's, because members of both kinds compare it, and so it leaves out two
+ * kinds of old rows: a row from before the last compaction whose key has changed since, and a row
+ * that a compaction removes at exactly the revision that deleted the store's last key. A difference
+ * in only such a row raises no alarm, and affects no current key. */
 #include "server/health/corrupt.h"
 
 #include <inttypes.h>

@@ -1,4 +1,11 @@
-"""The manual's table of what each application may suffer in each event."""
+"""The manual's table of what each application may suffer in each event.
+
+The rotation of certificates keeps the CA. The change of roles moves each user to another role with
+the same permissions, and the rotation of passwords gives each application its new password at once.
+A lease also counts as lost after a TTL without an answer. With a killed or cut-off leader and with
+a bad disk, the rules hold while the fault lasts. At the memory limit, only the renewals go on until
+the operator has deleted keys.
+"""
 import re
 
 from builds import read
