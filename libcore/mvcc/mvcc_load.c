@@ -2,13 +2,14 @@
  *
  * Rows come in revision order. A hash table finds the item of each row's key; at the end the items, which are kept in
  * the order of their birth, are sorted by key and made into a tree in one go. The hash is seeded by the caller, so
- * that no set of keys is slow on purpose. A table of a million keys is in no cache: a row is placed a few rows late, when
- * the slot that was asked for at once has arrived. Leases of newest rows are noted aside and reported at the end. */
+ * that no set of keys is slow on purpose. A table of a million keys is in no cache, so rows are
+ * placed in groups, whose slots are fetched together. Leases of newest rows are noted aside and
+ * reported at the end. */
 #include "base/crc32c.h"
 #include "mvcc/mvcc_int.h"
 #include "pb/kv.h"
 
-enum { SLOTS_MIN = 1024, PENDING = 16 };
+enum { SLOTS_MIN = 1024, PENDING = 32 };
 
 /* A row on its way into the table. */
 struct pending {
@@ -40,8 +41,8 @@ struct mvcc_load {
     uint64_t live; /* keys whose newest row is no deletion */
     uint64_t seed;
     struct mvcc_rev last;
-    struct pending pending[PENDING]; /* a ring; the oldest is at `pending_next` */
-    size_t pending_next;
+    struct pending pending[PENDING];
+    size_t pending_count;
     struct leased *leased;
     size_t leased_count, leased_cap;
     void (*on_lease)(void *arg, struct bytes key, int64_t lease);
@@ -237,12 +238,17 @@ static int place_row(struct mvcc *m, struct pending *p)
     return note_lease(m->alloc, l, (struct leased){it, p->lease, p->rev.main, p->rev.sub});
 }
 
-/* Places the oldest pending row, if there is one, and makes its place the next to be filled. */
-static int place_oldest(struct mvcc *m)
+/* A prefetch that misses the TLB holds up the instructions after it. Only prefetches that follow
+ * each other closely overlap. */
+static int place_pending(struct mvcc *m)
 {
-    struct pending *p = &m->load->pending[m->load->pending_next];
-    int rc = p->item == NULL ? 0 : place_row(m, p);
-    m->load->pending_next = (m->load->pending_next + 1) % PENDING;
+    struct mvcc_load *l = m->load;
+    int rc = 0;
+    for (size_t i = 0; i < l->pending_count; i++)
+        __builtin_prefetch(&l->slots[l->pending[i].hash & (l->slot_count - 1)]);
+    for (size_t i = 0; i < l->pending_count && rc == 0; i++)
+        rc = l->pending[i].item == NULL ? 0 : place_row(m, &l->pending[i]);
+    if (rc == 0) l->pending_count = 0;
     return rc;
 }
 
@@ -260,9 +266,9 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *c, struct errms
     if (!mvcc__rev_follows(l->last, row))
         m->gapless_from = c->main + (c->sub > 0 && c->main < INT64_MAX);
     l->last = row;
-    struct pending *p = &l->pending[l->pending_next];
-    int rc = place_oldest(m);
+    int rc = l->pending_count == PENDING ? place_pending(m) : 0;
     if (rc < 0) return rc;
+    struct pending *p = &l->pending[l->pending_count++];
     *p = (struct pending){.item = mvcc__item_new(m->tree.alloc, c->key),
                           .hash = key_hash(c->key, l->seed),
                           .crc = c->crc,
@@ -272,7 +278,6 @@ int mvcc_load_add(struct mvcc *m, const struct mvcc_load_change *c, struct errms
                           .create = c->create,
                           .version = c->version,
                           .lease = c->lease};
-    __builtin_prefetch(&l->slots[p->hash & (l->slot_count - 1)]);
     return p->item == NULL ? E_NOMEM : 0;
 }
 
@@ -382,9 +387,7 @@ int mvcc_load_build(struct mvcc *m)
 {
     struct mvcc_load *l = m->load;
     ASSERT(l != NULL && l->slots != NULL);
-    int rc = 0;
-    for (size_t i = 0; i < PENDING && rc == 0; i++)
-        rc = place_oldest(m);
+    int rc = place_pending(m);
     if (rc < 0) return rc;
     alloc_free(m->alloc, l->slots, l->slot_count * sizeof *l->slots);
     l->slots = NULL;

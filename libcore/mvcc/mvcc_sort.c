@@ -87,12 +87,25 @@ static void refs_swap(struct mvcc_sort_ref *a, struct mvcc_sort_ref *b)
     *b = x;
 }
 
-/* Three ways around a random pivot: [lo, *lt) is below it, [*lt, *gt) equal, [*gt, hi) above. */
+/* Returns the median of three random refs, which saves a seventh of the passes. */
+static struct mvcc_sort_ref *pick_pivot(struct mvcc_sort_ref *refs, size_t n, uint64_t *rand)
+{
+    struct mvcc_sort_ref *pick[3];
+    ASSERT(n <= UINT32_MAX);
+    for (size_t i = 0; i < 3; i++)
+        pick[i] = &refs[(rand_next(rand) >> 32) * n >> 32];
+    const bool ab = pick[0]->chunk < pick[1]->chunk;
+    const bool ac = pick[0]->chunk < pick[2]->chunk;
+    const bool bc = pick[1]->chunk < pick[2]->chunk;
+    return pick[(size_t)(ab == ac) << (ab != bc)];
+}
+
+/* Three ways around a pivot: [lo, *lt) is below it, [*lt, *gt) equal, [*gt, hi) above. */
 static void partition(struct mvcc_sort_ref *refs, const struct part *p, size_t *lt, size_t *gt,
                       uint64_t *rand)
 {
     size_t last = p->hi - 1;
-    refs_swap(&refs[p->lo + rand_next(rand) % (p->hi - p->lo)], &refs[last]);
+    refs_swap(pick_pivot(refs + p->lo, p->hi - p->lo, rand), &refs[last]);
     uint64_t pivot = refs[last].chunk;
     *lt = split(refs, p->lo, last, pivot);
     refs_swap(&refs[*lt], &refs[last]);

@@ -591,6 +591,13 @@ static void leaf_level_free(const struct mvcc_tree *t, struct level_ref *refs, s
     }
 }
 
+/* Fetches what leaf_recount() reads, which may lie in two cache lines. */
+__attribute__((always_inline)) static inline void prefetch_counted(const struct mvcc_item *it)
+{
+    __builtin_prefetch(&it->mod);
+    __builtin_prefetch(&it->crc);
+}
+
 static int build_leaves(const struct mvcc_tree *t, const struct mvcc_sort_ref *items, size_t n,
                         struct level_ref *out, size_t leaves)
 {
@@ -605,7 +612,7 @@ static int build_leaves(const struct mvcc_tree *t, const struct mvcc_sort_ref *i
         leaf->next = NULL;
         leaf->count = (uint32_t)part_size(n, leaves, i);
         for (uint32_t k = 0; k < leaf->count; k++) {
-            if (end - items > NODE_FILL) __builtin_prefetch(&items[NODE_FILL].item->version);
+            if (end - items > NODE_FILL) prefetch_counted(items[NODE_FILL].item);
             leaf->items[k] = (items++)->item;
         }
         leaf_recount(leaf);
