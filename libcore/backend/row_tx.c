@@ -114,14 +114,14 @@ static int del_pieces(struct row_tx *x)
         const struct bytes key = row_piece_key(r->key, (uint32_t)at, name);
         MDB_val k = backend__val(key);
         MDB_val v = {0, NULL};
-        rc = mdb_get(x->txn, x->dbi[TABLE_KEY], &k, &v);
+        rc = mdb_cursor_get(x->deleter, &k, &v, MDB_SET);
         if (rc == MDB_NOTFOUND || (rc == 0 && v.mv_size <= ROW_TRAILER_BYTES)) {
             (void)row_damaged(TABLE_KEY, (struct record){key, BYTES_EMPTY},
                               "a part of the row is missing", &x->damage);
             return MDB_CORRUPTED;
         }
         at += v.mv_size - ROW_TRAILER_BYTES;
-        if (rc == 0) rc = mdb_del(x->txn, x->dbi[TABLE_KEY], &k, NULL);
+        if (rc == 0) rc = mdb_cursor_del(x->deleter, 0);
     }
     return rc;
 }
@@ -139,11 +139,12 @@ int row_tx_del(struct row_tx *x, enum table t, struct bytes key)
     if (rc == 0) rc = mdb_cursor_get(x->deleter, &k, &v, MDB_SET);
     if (rc == 0) rc = subtract(x, t, (struct record){key, backend__bytes(&v)}, &row);
     if (rc == 0) rc = mdb_cursor_del(x->deleter, 0);
-    if (rc != 0 || t != TABLE_KEY || !row.value.in_place) row_tx_stop_deleting(x);
+    if (rc == 0 && !row.value.in_place) rc = del_pieces(x);
+    if (rc != 0 || t != TABLE_KEY) row_tx_stop_deleting(x);
     if (rc != 0) return rc;
     x->changed = true;
     x->deleted_compressed = !row.value.in_place && x->reader.head.codec != ROW_CODEC_NONE;
-    return row.value.in_place ? 0 : del_pieces(x);
+    return 0;
 }
 
 /* --- putting ---------------------------------------------------------------------------------- */

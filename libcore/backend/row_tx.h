@@ -20,7 +20,7 @@ struct row_tx {
     struct tally tally;       /* format 2: as of the changes so far */
     bool changed;
     bool deleted_compressed; /* the row of the last successful row_tx_del() */
-    /* Stays while only whole revisions are deleted: the next is mostly in the same leaf. */
+    /* Stays while only revisions are deleted: the next record is mostly in the same leaf. */
     MDB_cursor *deleter;
     /* Appending to TABLE_KEY. */
     MDB_cursor *append; /* while only appends went there; LMDB frees it with the transaction */
