@@ -5,6 +5,7 @@
 #include "backend/walk_int.h"
 #include "base/assert.h"
 #include "base/endian.h"
+#include "base/unzeroed.h"
 
 static uint64_t even(uint64_t n)
 {
@@ -44,7 +45,8 @@ static const char *node_fault(const uint8_t *node, unsigned i, uint16_t kind)
 static const char *nodes_fault(const uint8_t *page, uint32_t page_bytes, unsigned upper,
                                unsigned count, uint16_t kind)
 {
-    uint8_t starts[WALK_PAGE_BYTES_MAX / 16] = {0}; /* one bit per even place */
+    uint8_t starts[WALK_PAGE_BYTES_MAX / 16] UNZEROED; /* one bit per even place */
+    memset(starts, 0, page_bytes / 16);
     for (unsigned i = 0; i < count; i++) {
         unsigned at = endian_load_le16(page + WALK_HEAD_BYTES + 2 * i);
         if (at % 2 != 0 || at < upper || at + WALK_NODE_BYTES > page_bytes) {
