@@ -46,6 +46,13 @@ struct planned {
     uint64_t next_page; /* behind it */
 };
 
+/* Where pages go: into the reader's memory while that has room, and then into `rest`. */
+struct output {
+    uint8_t *at;
+    size_t room;
+    struct buf rest;
+};
+
 enum stage { STAGE_META, STAGE_BUCKET, STAGE_ROOT, STAGE_DONE };
 
 struct bbolt_writer {
@@ -64,10 +71,10 @@ struct bbolt_writer {
     struct planned *plan;
     uint64_t root, page_count; /* known after the plan */
     struct level level[BBOLT_DEPTH_MAX];
-    struct buf last_key; /* that keys rise is tested in the plan */
-    struct buf inlined;  /* the value of an inline bucket */
-    struct buf out;
-    size_t out_at;
+    struct buf last_key;   /* that keys rise is tested in the plan */
+    struct output inlined; /* the value of an inline bucket; it has no room */
+    struct output out;
+    size_t rest_at; /* of `out.rest`, so much has been read */
 };
 
 /* --- pages ---------------------------------------------------------------------------------------- */
@@ -77,15 +84,52 @@ static uint64_t pages_of(const struct bbolt_writer *w, uint64_t bytes)
     return (BBOLT_HEAD_BYTES + bytes + w->page_bytes - 1) / w->page_bytes;
 }
 
-static int put_head(struct buf *out, uint64_t number, unsigned flags, uint64_t count,
-                    uint64_t overflow)
+static int output_reserve(struct output *o, uint64_t bytes)
+{
+    return bytes > o->room ? buf_reserve(&o->rest, (size_t)bytes - o->room) : 0;
+}
+
+/* Returns where the next `*len` bytes go, which are reserved, and lowers `*len` to what fits. */
+static uint8_t *output_take(struct output *o, size_t *len)
+{
+    if (o->room == 0) {
+        ASSERT(*len <= o->rest.cap - o->rest.len);
+        o->rest.len += *len;
+        return o->rest.data + o->rest.len - *len;
+    }
+    if (*len > o->room) *len = o->room;
+    o->room -= *len;
+    o->at += *len;
+    return o->at - *len;
+}
+
+static void output_put(struct output *o, struct bytes s)
+{
+    for (size_t done = 0, n = 0; done < s.len; done += n) {
+        n = s.len - done;
+        uint8_t *to = output_take(o, &n);
+        memcpy(to, s.data + done, n);
+    }
+}
+
+static void output_zeros(struct output *o, size_t len)
+{
+    for (size_t n = 0; len > 0; len -= n) {
+        n = len;
+        uint8_t *to = output_take(o, &n);
+        memset(to, 0, n);
+    }
+}
+
+static void put_head(struct output *out, uint64_t number, unsigned flags, uint64_t count,
+                     uint64_t overflow)
 {
     uint8_t head[BBOLT_HEAD_BYTES];
     endian_store_le64(head, number);
     endian_store_le16(head + 8, (uint16_t)flags);
     endian_store_le16(head + 10, (uint16_t)count);
     endian_store_le32(head + 12, (uint32_t)overflow);
-    return buf_put(out, head, sizeof head);
+    output_put(out, bytes_of(head, sizeof head));
 }
 
 /* Elements were gathered with `pos` from the start of the data; it must count from the element itself. */
@@ -98,24 +142,21 @@ static void set_positions(struct level *l, bool leaf)
     }
 }
 
-static int put_page(struct bbolt_writer *w, struct buf *out, struct level *l, uint64_t number,
+static int put_page(struct bbolt_writer *w, struct output *out, struct level *l, uint64_t number,
                     bool leaf, bool pad)
 {
-    uint64_t pages = pages_of(w, l->bytes);
+    const uint64_t pages = pages_of(w, l->bytes);
+    const uint64_t used = BBOLT_HEAD_BYTES + l->bytes;
+    const uint64_t bytes = pad ? pages * w->page_bytes : used;
     ASSERT(l->elements.len + l->data.len == l->bytes);
-    int rc = buf_reserve(out, pad ? (size_t)(pages * w->page_bytes)
-                                  : BBOLT_HEAD_BYTES + (size_t)l->bytes);
+    int rc = output_reserve(out, bytes);
     if (rc < 0) return rc;
-    size_t start = out->len;
     set_positions(l, leaf);
-    (void)put_head(out, number, leaf ? BBOLT_PAGE_LEAF : BBOLT_PAGE_BRANCH, l->count,
-                   pad ? pages - 1 : 0);
-    (void)buf_put_bytes(out, buf_bytes(&l->elements));
-    (void)buf_put_bytes(out, buf_bytes(&l->data));
-    if (!pad) return 0;
-    size_t end = start + (size_t)(pages * w->page_bytes);
-    memset(out->data + out->len, 0, end - out->len);
-    out->len = end;
+    put_head(out, number, leaf ? BBOLT_PAGE_LEAF : BBOLT_PAGE_BRANCH, l->count,
+             pad ? pages - 1 : 0);
+    output_put(out, buf_bytes(&l->elements));
+    output_put(out, buf_bytes(&l->data));
+    output_zeros(out, (size_t)(bytes - used));
     return 0;
 }
 
@@ -385,13 +426,11 @@ static int emit_meta(struct bbolt_writer *w)
         endian_store_le64(meta + 40, w->page_count);
         endian_store_le64(meta + 48, w->txn_id - i);
         endian_store_le64(meta + BBOLT_SUM_AT, bbolt__checksum(meta));
-        int rc = buf_reserve(&w->out, w->page_bytes);
+        int rc = output_reserve(&w->out, w->page_bytes);
         if (rc < 0) return rc;
-        size_t end = w->out.len + w->page_bytes;
-        (void)put_head(&w->out, i, BBOLT_PAGE_META, 0, 0);
-        (void)buf_put(&w->out, meta, sizeof meta);
-        memset(w->out.data + w->out.len, 0, end - w->out.len);
-        w->out.len = end;
+        put_head(&w->out, i, BBOLT_PAGE_META, 0, 0);
+        output_put(&w->out, bytes_of(meta, sizeof meta));
+        output_zeros(&w->out, w->page_bytes - BBOLT_HEAD_BYTES - sizeof meta);
     }
     return 0;
 }
@@ -402,8 +441,8 @@ static int make_root_value(struct bbolt_writer *w, struct errmsg *em)
     const struct planned *p = &w->plan[w->bucket];
     uint8_t head[BBOLT_BUCKET_BYTES] = {0};
     endian_store_le64(head, p->root);
-    buf_reset(&w->inlined);
-    int rc = buf_put(&w->inlined, head, sizeof head);
+    buf_reset(&w->inlined.rest);
+    int rc = buf_put(&w->inlined.rest, head, sizeof head);
     if (rc < 0 || !p->inlined) return rc;
     /* The tree of the root bucket is under way, so the rows are laid out in a level of their own. */
     struct level l = {.count = 0};
@@ -433,8 +472,9 @@ static int emit_root_row(struct bbolt_writer *w, struct errmsg *em)
     if (w->bucket < w->source->bucket_count) {
         int rc = make_root_value(w, em);
         if (rc < 0) return rc;
-        struct element e = {
-            .key = w->source->names[w->bucket], .value = buf_bytes(&w->inlined), .is_bucket = true};
+        struct element e = {.key = w->source->names[w->bucket],
+                            .value = buf_bytes(&w->inlined.rest),
+                            .is_bucket = true};
         w->bucket++;
         return feed(w, 0, &e);
     }
@@ -463,7 +503,7 @@ static int emit_bucket_page(struct bbolt_writer *w, struct errmsg *em)
         return 0;
     }
     int rc = w->begun ? 0 : begin_bucket(w, em);
-    while (rc == 0 && w->out.len == 0)
+    while (rc == 0 && w->out.room > 0)
         rc = take_row(w, em);
     if (rc != E_NOTFOUND) return rc;
     rc = end_bucket(w, em);
@@ -502,8 +542,8 @@ int bbolt_writer_new(const struct bbolt_writer_opts *o, struct bbolt_writer **ou
         buf_init(&w->level[i].data, w->alloc, SIZE_MAX);
     }
     buf_init(&w->last_key, w->alloc, SIZE_MAX);
-    buf_init(&w->inlined, w->alloc, SIZE_MAX);
-    buf_init(&w->out, w->alloc, SIZE_MAX);
+    buf_init(&w->inlined.rest, w->alloc, SIZE_MAX);
+    buf_init(&w->out.rest, w->alloc, SIZE_MAX);
     w->plan = alloc_zero(w->alloc, (w->source->bucket_count + 1) * sizeof *w->plan);
     if (w->plan == NULL) {
         bbolt_writer_free(w);
@@ -521,8 +561,8 @@ void bbolt_writer_free(struct bbolt_writer *w)
         buf_deinit(&w->level[i].data);
     }
     buf_deinit(&w->last_key);
-    buf_deinit(&w->inlined);
-    buf_deinit(&w->out);
+    buf_deinit(&w->inlined.rest);
+    buf_deinit(&w->out.rest);
     alloc_free(w->alloc, w->plan, (w->source->bucket_count + 1) * sizeof *w->plan);
     alloc_free(w->alloc, w, sizeof *w);
 }
@@ -565,23 +605,22 @@ int bbolt_writer_read(struct bbolt_writer *w, void *data, size_t cap, size_t *go
                       struct errmsg *em)
 {
     ASSERT(w->planned);
-    size_t done = 0;
-    while (done < cap) {
-        if (w->out_at == w->out.len) {
-            buf_reset(&w->out);
-            w->out_at = 0;
-            if (w->stage == STAGE_DONE) break;
-            int rc = emit_some(w, em);
-            if (rc < 0) return rc;
-        }
-        size_t n = w->out.len - w->out_at;
-        if (n > cap - done) n = cap - done;
-        if (n > 0) memcpy((uint8_t *)data + done, w->out.data + w->out_at, n);
-        w->out_at += n;
-        done += n;
+    struct output *o = &w->out;
+    const size_t waiting = o->rest.len - w->rest_at;
+    const size_t n = waiting < cap ? waiting : cap;
+    o->at = data;
+    o->room = cap;
+    if (n > 0) output_put(o, bytes_of(o->rest.data + w->rest_at, n));
+    w->rest_at += n;
+    if (n == waiting) {
+        buf_reset(&o->rest);
+        w->rest_at = 0;
     }
-    *got = done;
-    return 0;
+    int rc = 0;
+    while (rc == 0 && o->room > 0 && w->stage != STAGE_DONE)
+        rc = emit_some(w, em);
+    if (rc == 0) *got = cap - o->room;
+    return rc;
 }
 
 /* --- into a file ------------------------------------------------------------------------------------ */

@@ -207,6 +207,33 @@ static void pieces_of_any_size_are_the_same_file(void **state)
     world_deinit(&w);
 }
 
+static void a_page_that_fits_the_piece_is_not_buffered(void **state)
+{
+    (void)state;
+    enum { VALUE_BYTES = 1 << 20 };
+    static const uint8_t value[VALUE_BYTES];
+    static uint8_t piece[2 * VALUE_BYTES];
+    struct world w;
+    struct made m;
+    struct bbolt_writer *writer = NULL;
+    size_t got = 0;
+    world_init(&w);
+    made_init(&m);
+    made_add(&m, "key", &shapes[1], 1);
+    m.bucket[0].rows[0].value = bytes_of(value, sizeof value);
+    const size_t before = w.heap.live_bytes;
+    const struct bbolt_writer_opts o = {.alloc = &w.heap.alloc, .source = &m.source};
+    assert_int_equal(bbolt_writer_new(&o, &writer), 0);
+    assert_int_equal(bbolt_writer_plan(writer, SIZE_MAX, &w.em), 0);
+    assert_int_equal(bbolt_writer_read(writer, piece, sizeof piece, &got, &w.em), 0);
+    assert_int_equal(got, bbolt_writer_bytes(writer));
+    /* Only the open leaf holds the value. */
+    assert_in_range(w.heap.live_bytes - before, VALUE_BYTES, 2 * VALUE_BYTES - 1);
+    bbolt_writer_free(writer);
+    made_deinit(&m);
+    world_deinit(&w);
+}
+
 /* Whatever row changes between the two runs: an error, or (the same lengths) a file that is sound. */
 static void a_source_that_changes_is_refused(void **state)
 {
@@ -322,6 +349,7 @@ int main(void)
         cmocka_unit_test(every_row_is_found),
         cmocka_unit_test(buckets_may_be_missing_or_unknown),
         cmocka_unit_test(pieces_of_any_size_are_the_same_file),
+        cmocka_unit_test(a_page_that_fits_the_piece_is_not_buffered),
         cmocka_unit_test(a_source_that_changes_is_refused),
         cmocka_unit_test(rows_out_of_order_are_refused),
         cmocka_unit_test(meta_pages_are_written_when_the_rest_is_durable),
