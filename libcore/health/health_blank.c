@@ -4,7 +4,18 @@
  * Such a member may be new or late, or it may have lost its directory and with that its votes. Only
  * a peer can tell these cases apart, because a member publishes its client URLs once it is no
  * longer blank. So before a blank member takes a message from a peer that has had a leader, it asks
- * that peer whether its own ID has run (doc/decisions/lineage.md). */
+ * that peer whether its own ID has run (doc/decisions/lineage.md).
+ *
+ * - A member publishes its own URLs only once it is no longer blank, so its own first run cannot be
+ *   taken for an earlier one. Its term would not do as the sign: without pre-vote, a member raises
+ *   its term alone.
+ * - A member that finds its URLs records that in a file. The peer that knew may be gone at its next
+ *   start, and the next peer may not know.
+ * - Members work together even if only one of them can dial the other. So a blank member whose
+ *   queries keep failing eventually follows a leader.
+ * - Upstream publishes a member's URLs as soon as it hears a leader, which may be long before its
+ *   snapshot has arrived. So a blank member disregards its URLs if it starts with a leader's term.
+ */
 #include "health/health_int.h"
 
 /* When to stop asking a peer that does not answer. Raft works with a peer that cannot be dialed,

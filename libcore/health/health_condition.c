@@ -1,4 +1,14 @@
-/* Decides the member's condition, and steps aside accordingly (doc/decisions/health.md). */
+/* Decides the member's condition, and steps aside accordingly (doc/decisions/health.md).
+ *
+ * A member whose files are gone keeps writing to the open files, so that a backup contains all that
+ * it has applied. A standby thread serves the probes if all I/O threads hang in the mapped store.
+ *
+ * These cases remain:
+ * - A thread that waits for a page of a hung store keeps its connections, so a probe or a renewal
+ *   on one of them waits until its client gives up.
+ * - A store that hangs while the ballast is resized stops the WAL too, even on another disk.
+ * - If the files disappear in the middle of a switch of WAL segments or stores, the process exits.
+ */
 #include "health/health_int.h"
 
 enum {

@@ -9,7 +9,19 @@
  *
  * An isolated member reads its peers' reports to learn whether they have a working leader, and thus
  * whether its clients would gain by moving. Each tick publishes the result in one atomic word,
- * which the I/O threads read. */
+ * which the I/O threads read.
+ *
+ * These cases remain:
+ * - A member that hears no peer cannot tell whether the others have a leader. So it also ends the
+ *   keepalive streams of clients without a password in a total outage. Go's client reopens its
+ *   stream every 0.5 s, so its first renewal can come that long after the election, as on upstream.
+ * - A member that was paused trusts a new term without a probe. If that term's leader has stepped
+ *   down during the pause, the member can report it as working for three quarters of an election
+ *   timeout.
+ * - Probes are small. If only large packets towards the leader are lost, the isolation ends with
+ *   each new connection, until the next large write.
+ * - Identical calls with the same deadline or none, several a second, look like one call that keeps
+ *   coming back, and so they wait. */
 #include "base/endian.h"
 #include "health/health_int.h"
 

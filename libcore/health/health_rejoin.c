@@ -1,4 +1,13 @@
-/* What both sides of a rejoin share: the IDs, and the messages (health/rejoin.h). */
+/* What both sides of a rejoin share: the IDs, and the messages (health/rejoin.h).
+ *
+ * These cases remain:
+ * - A member whose volume is mounted late is replaced twice. So is a replaced member that is
+ *   restored from the backup with which its cluster began, since that looks the same.
+ * - An operator's removal does not hold if the member already has the leader's ticket for replacing
+ *   that ID. Unless either side crashes, it has that only for a moment. Removing the new ID holds.
+ * - A member that restarts forgets the back-off.
+ * - If a voter that an operator has added is wiped before it has published its name, only members
+ *   that have heard from it since their start recognize it. */
 #include "health/rejoin.h"
 
 #include "base/assert.h"

@@ -1,7 +1,20 @@
 /* A leader that still works, but slowly, yields its leadership (doc/decisions/health.md).
  *
  * Each election restarts all leases, and the next leader may be no better. So the members tell
- * each other of the last yield, and the next one needs a longer pause and more evidence. */
+ * each other of the last yield, and the next one needs a longer pause and more evidence.
+ *
+ * If all links are equally slow, the first election gains nothing. If the successor's links are
+ * slow too, it stays, even if a third member's links are fast. A leader yields for its links only
+ * if the voters that report a good disk are a quorum, so upstream's members do not count.
+ *
+ * Rejected:
+ * - Yielding again on equally saturated links. The repeated writes then fill the links, the quorum
+ *   check deposes one leader after another, and leases are lost.
+ * - Never yielding for links. The first leader cannot know that the others are as slow, and if they
+ *   are not, its yield ends the fault.
+ * - An ordinary transfer for slow links. It first sends the waiting entries over those links.
+ * - Stepping down without naming a successor. The entries that are still on their way would keep
+ *   resetting the followers' election timers. */
 #include "health/health_int.h"
 
 enum {

@@ -1,4 +1,14 @@
-/* The policy of --quota-compaction; see maintenance/quota.h. */
+/* The policy of --quota-compaction; see maintenance/quota.h.
+ *
+ * - It halves the revisions, not the bytes, because no member knows the bytes of each revision
+ *   without reading the store.
+ * - The last minute is kept by each member's monotonic clock. A member learns of a revision only
+ *   after it was committed, so lag makes it keep more, never less.
+ * - If small values that are still current lie between the old ones, a compaction frees no page.
+ *   Only a copy shows how many pages the rows need, so a member without history left defragments.
+ * - A compaction keeps the tombstones of its own revision, and under NOSPACE no put makes a later
+ *   revision. So a member whose history ends with tombstones clears its alarm, and accepts a small
+ *   write. */
 #include "maintenance/quota.h"
 
 #include "base/assert.h"

@@ -1,4 +1,10 @@
-/* Writing back in steps (os/steps.h). */
+/* Writing back in steps (os/steps.h).
+ *
+ * Each step ends with sync_file_range(). Linux reports a failed write-back only once, so a failed
+ * step fails the write.
+ *
+ * Only small syncs show whether a disk is fast. So a commit of large values alone is not paced on a
+ * throttled volume with quick syncs, and can delay another write. */
 #include "os/steps.h"
 
 #include <errno.h>

@@ -2,7 +2,12 @@
  *
  * Apply publishes users and roles before it starts the next entry. A check between reading events
  * and sending them therefore sees each change that precedes those events. While nothing changes,
- * the check compares two numbers. */
+ * the check compares two numbers.
+ *
+ * Node's etcd3 gets a second response after a refusal. It resumes its watchers one by one, and
+ * sends the next only after a response that has created without canceled. Rejected: creating the
+ * watcher and then canceling it. A new watcher with a start revision looks like a resumed one, and
+ * its create() must fail, as on upstream. */
 #include "rpc/rpc_http.h"
 #include "rpc/rpc_watch_int.h"
 

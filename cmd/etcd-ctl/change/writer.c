@@ -9,7 +9,12 @@
  * otherwise an input that cycles through a few hundred keys would wait for a sync after every txn.
  *
  * A refused batch was not applied at all. It is then sent in pieces, one at a time, which finds the
- * server's limit or the key that is to blame. The other modes send every batch in that way. */
+ * server's limit or the key that is to blame. The other modes send every batch in that way.
+ *
+ * A timeout starts when its request is queued, so 16 transactions of 512 KiB would all time out at
+ * 8 Mbit/s. The writer starts with two, at most doubles the bytes with each round trip, and keeps
+ * them to what a quarter of --command-timeout can carry. A longer timeout was rejected, since it
+ * would also delay the report of a dead server. */
 #include "writer.h"
 
 #include <poll.h>

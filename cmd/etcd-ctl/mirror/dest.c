@@ -1,7 +1,18 @@
 /* What make-mirror must know of its destination: whether that is the source, and whether it has
  * been restored. A cluster ID shows neither. Two clusters have the same ID if they were
  * bootstrapped with the same flags, and a restore may keep it.
- * doc/decisions/tools.md explains the order of the checks. */
+ *
+ * The mirror compares reads of both sides, then checks whether the source knows a lease of the
+ * destination, and only then writes a key. No read can replace that write: two namespaces that are
+ * both empty, or that the user may not read, respond exactly as one does.
+ *
+ * Rejected:
+ * - Only waiting until a mirror's own write comes back as an event. That write may already have
+ *   replaced a newer value, or brought back a deleted key.
+ * - Probing with a put that keeps an existing key's value. It raises that key's version, and
+ *   upstream's leasing proxy then serves an empty value.
+ * - Logging in at the destination as the source's user, who may read. That would send the source's
+ *   password to another address. */
 #include <inttypes.h>
 #include <stdio.h>
 

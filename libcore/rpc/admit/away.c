@@ -1,4 +1,9 @@
-/* Chooses how a refused gRPC call and its client leave; see away.h. */
+/* Chooses how a refused gRPC call and its client leave; see away.h.
+ *
+ * A member that stopped applying before authentication was enabled still passes on the renewals of
+ * any client. Our leader refuses them, but upstream's does not. A member of another lineage cannot
+ * tell whether upstream's members have a leader, so among them it refuses calls without ending
+ * their connections. */
 #include "rpc/admit/away.h"
 
 #include <stdio.h>

@@ -1,4 +1,12 @@
-/* Fetching the pages of a response's rows on a worker; see fetch.h. */
+/* Fetching the pages of a response's rows on a worker; see fetch.h.
+ *
+ * The I/O thread still waits for the first missing page, and for the upper branch pages. If a
+ * filter of system calls forbids mincore(), all values after a fault go to a worker.
+ *
+ * Rejected:
+ * - Testing every value. That costs a cached store several system calls for each event.
+ * - Sending every value through a worker after a fault. Cached values would then wait for a thread
+ *   switch too. */
 #include "rpc/send/fetch.h"
 
 #include "base/assert.h"

@@ -1,4 +1,14 @@
-/* The reserves: the ballast, and what the WAL has allocated or keeps; see space.h. */
+/* The reserves: the ballast, and what the WAL has allocated or keeps; see space.h.
+ *
+ * No system call reports how many of ext4's reserved blocks root may use, so the member counts them
+ * only as far as a trial allocation has reached. The ballast is allocated in pieces, because btrfs
+ * frees an allocation only when none of it is left in the file.
+ *
+ * Rejected:
+ * - Counting only the requests in flight. One that has timed out still waits for the WAL. So the
+ *   count also keeps rejected requests until the WAL is idle, and a hung WAL on a nearly full disk
+ *   can raise NOSPACE early.
+ * - A fixed ballast. Accepted but uncommitted data reaches 64 MiB and more under a fast import. */
 #include <inttypes.h>
 #include <stdio.h>
 

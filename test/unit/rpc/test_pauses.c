@@ -1,6 +1,36 @@
 /* Every kind of sliced job, with the smallest budget, and every kind of event at each of its
  * pauses. The response, the watchers' events and the store must be as if the job had run in one
- * step and the event had followed it. */
+ * step and the event had followed it.
+ *
+ * What each job holds across a pause, and what waits for it. A job that holds a read transaction
+ * also holds the runs that it had when that transaction began.
+ * - An entry holds its unsealed changes, its views, and a copy of the next key. Later entries, the
+ *   next commit, an install and listings wait; compactions and local snapshots do not.
+ * - A change of members holds its new member table, while raft switches. The same wait, except
+ *   listings.
+ * - A new leader's promotion of leases holds its place in the lease table. Entries wait.
+ * - A listing of leases, or of a lease's keys, holds its place in the lease table. It begins
+ *   between two entries, and again after an install. Entries wait, and then get as many steps as
+ *   the listing has had.
+ * - A compaction's listing and pruning hold the next revision, or a copy of the next key. The next
+ *   compaction waits, and an install drops it.
+ * - A read, a read-only transaction or a large response holds a pin and rows that name revisions; a
+ *   transaction also pins the history that its ranges may name. While it waits for its client, it
+ *   gives up the runs. A compaction above the pin waits, for a while.
+ * - Watchers that are up to date, or in their lanes, hold a pin at their position. A compaction
+ *   above the pin waits.
+ * - A slice of history for watchers, or a hash, holds a pin, the runs and a read transaction. A
+ *   compaction above the pin, the growth of the map and the release of a replaced file wait.
+ * - Watchers whose events have been read hold a batch of copies, and the previous values of one
+ *   response. Nothing more waits.
+ * - Watchers whose previous values are being read hold the batch, the unfinished response, and a
+ *   pin at the revision before. A compaction above the pin waits, and so do later events for the
+ *   same group. A watcher that arrives meanwhile gets that revision from a sweep.
+ * - Watchers of a large deletion that another thread encodes hold a reference to the shared result
+ *   (watch/large.h), and no slice. Later events for the same group wait. The thread that encodes
+ *   waits for no client.
+ * - A snapshot that is sent, or a defragmentation, holds a read transaction of a committed state.
+ *   The growth of the map and the release of a replaced file wait. */
 #include "stepped.h"
 
 #include "apply/txn.h"
