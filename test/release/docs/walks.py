@@ -179,6 +179,7 @@ def recovery(site, page):
     site.run(page.block("A single member that does not start"), B)
     site.run(page.block("Rescuing a damaged store"), B)
     expect(site.run("etcd-utl get rescued.db greeting", B), "greeting\nhello\n")
+    operator.run(page.steps("Every store is damaged").replace(A, C))
 
     operator.take("Losing the majority", 6, 7, host=B)
     expect(sorted(voters(site)), ["a", "b"])
@@ -259,8 +260,7 @@ def backup(site, page):
     with Page("reference/backups") as reference:
         from_the_timer(site, operator, reference)
         to_small_revisions(site)
-        leave_one(site, Page("recovery"))
-        operator.run(reference.steps("Every store is damaged").replace(A, C))
+    leave_one(site, Page("recovery"))
 
     paste(site, at(A) + f"""etcd-ctl put greeting hello; etcd-ctl snapshot save backup.db
           etcd-ctl put greeting later; tar -c backup.db ca.crt root.* env | ssh root@{A} tar -x""")
