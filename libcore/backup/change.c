@@ -1,5 +1,13 @@
 /* Changes of a directory of backups; see change.h. While a backup comes or goes, its manifest has
- * another name, which tells the next writer what to finish. */
+ * another name, which tells the next writer what to finish.
+ *
+ * The directory is synced after each step.
+ * - To add: write and sync FILE.part, then MANIFEST.part; rename FILE.part; rename MANIFEST.part.
+ * - To delete: rename the manifest to MANIFEST.deleted; delete the file; delete MANIFEST.deleted.
+ *
+ * A manifest under its final name therefore always has its file. After a crash, the next run
+ * deletes FILE.part. It gives MANIFEST.part and MANIFEST.deleted the final name if their file
+ * exists, and deletes them otherwise. */
 #include "backup/change.h"
 
 #include <stdio.h>

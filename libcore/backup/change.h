@@ -1,5 +1,5 @@
 /* Adding and deleting backups, so that a crash at any step leaves each one whole or absent once
- * backup_recover() has run. The steps are in doc/formats/backup.md.
+ * backup_recover() has run. change.c has the steps.
  *
  * The caller holds the lock. All functions return the errors of the disk, with the path in `em`.
  * Thread: one at a time. */

@@ -1,4 +1,14 @@
-/* Lineages among backups; see lineage.h. */
+/* Lineages among backups; see lineage.h.
+ *
+ * Two backups are of one lineage if they have the same IDs and branch, and none of these holds:
+ * - The one with the higher index has a lower revision or term, or they differ in those at the same
+ *   index.
+ * - They have the same revision, but other keys or, at the same compacted revision, another hash. A
+ *   manifest without unleased_keys may count one key more.
+ * - The one with the lower index was taken later: by the uptime of one boot or, if it has no
+ *   branch, by both time and sequence number.
+ *
+ * Within a lineage the index orders them, and the time breaks ties. */
 #include "backup/lineage.h"
 
 #include <stdlib.h>

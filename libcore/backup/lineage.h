@@ -1,4 +1,4 @@
-/* Which backups are of one lineage, and their order (doc/formats/backup.md). IDs alone do not tell:
+/* Which backups are of one lineage, and their order (rules: lineage.c). IDs alone do not tell:
  * upstream's clusters keep theirs through a restore. These functions only decide. Any thread. */
 #ifndef BACKUP_LINEAGE_H
 #define BACKUP_LINEAGE_H

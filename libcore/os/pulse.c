@@ -1,4 +1,11 @@
-/* Pairs of numbers as byte-range locks; see pulse.h. */
+/* Pairs of numbers as byte-range locks; see pulse.h.
+ *
+ * The pair (A, B) in slot N is a read lock of B + 1 bytes at offset N * 2^60 + A.
+ * - WANTED, from an archiver with --follow: 1 plus the number of the segment that it is copying; 0.
+ * - INTERVAL, from the member: its heartbeat interval in milliseconds; 0.
+ * - LINEAGE, from the member once WANTED is held: the upper and the lower half of its lineage ID.
+ * - BEAT, likewise: when its last linearizable read began, in milliseconds of CLOCK_MONOTONIC; the
+ *   index that it had applied at the read's end. */
 #include "os/pulse.h"
 
 #include <fcntl.h>
