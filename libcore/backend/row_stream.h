@@ -1,6 +1,36 @@
 /* The row stream, in which one of our members sends its store to another. Rows stay compressed as
- * they are stored. doc/formats/rows.md has the layout.
+ * they are stored. A stream exists only on the wire: backups, and snapshots for any other receiver,
+ * are bbolt files, which a receiver saves whole before it converts them.
  *
+ * Both requests go to the receiver's peer port, with the header X-Etcd-Cluster-ID:
+ *
+ *   POST /etcd-c/rows      offers the head. The response is 200 with the body "send rows", or 409.
+ *                          After anything but the first, also silence, the sender uses bbolt.
+ *   POST /etcd-c/snapshot  has the MsgSnap and then the stream, and is answered as /raft/snapshot
+ *                          is. The receiver checks the head again.
+ *
+ * The receiver accepts if the sender's store has format 3, both have the same --store-compression,
+ * and its own quota is at least the sender's. After a damaged row or a wrong digest, it accepts no
+ * offer until it has received a store. The sender then has to write bbolt, meets the damage, and is
+ * repaired.
+ *
+ * Integers are little-endian. crc, tags, heads, bodies and the format record are those of
+ * doc/formats/lmdb.md.
+ *
+ *   head   "etcd-r/1"; u8 store format, 3; u8 compression: 0 auto, 1 zstd, 2 none; u64 half the
+ *          quota, or all ones without one; u32 crc(0, the 18 bytes before)
+ *   frame  u32 key length; u32 payload length; u8 tag; u32 crc(0, payload, tag, key); key; payload
+ *
+ * One frame follows for each row, table by table and in key order, and is shorter than 2 GiB. Keys
+ * are the rows' own: the receiver makes the stand-ins for long keys, and splits long rows into
+ * pieces. The tag gives the payload:
+ *
+ *   the table, and 1  the row's value; the checksum is that of the row as a single record
+ *   `key`, and 2      the head and the whole body of a compressed revision, whose codec is not 0
+ *   255               the sender's format record, with transaction 1 and an empty key. This frame
+ *                     is the last, and no byte may follow it.
+ *
+ * The sender verifies every record, and the digest of every table.
  * Neither end decompresses here, so the receiver must still do that to verify a compressed value,
  * and must compare the sender's tally with its own. Thread: one at a time per object. */
 #ifndef BACKEND_ROW_STREAM_H

@@ -1,4 +1,8 @@
-/* Archives beside backups; see archive.h. */
+/* Archives beside backups; see archive.h.
+ *
+ * An archive is pruned only on proof. It must be the archiver's, of the same cluster, and hold the
+ * entry at which a backup of this lineage was saved. If its lineage is unknown, backups of the
+ * cluster's other lineages hold it back too. */
 #include "backup/archive.h"
 
 #include <inttypes.h>

@@ -1,4 +1,8 @@
-/* Staging the files of a restored member; see copy.h. */
+/* Staging the files of a restored member; see copy.h.
+ *
+ * The input may be a tar archive, because the image has neither a shell nor tar, and kubectl cp
+ * needs one. Only plain files are taken, and their directories are chosen here, so that needs no
+ * library. */
 #include "offline/install/copy.h"
 
 #include <errno.h>
