@@ -98,7 +98,7 @@ func (w tryWatch) String() string { return "Watch{" + show(w.req) + "}" }
 
 func (w tryWatch) run(s *side) *answer {
 	a := &answer{}
-	// Ours starts a watch with a JWT that is too old for a read (differences.md).
+	// Ours starts a watch with a JWT that is too old for a read (deviations.md).
 	_, err := pb.NewKVClient(s.conn).Range(s.ctx, &pb.RangeRequest{Key: []byte("-")})
 	if err != nil && strings.Contains(err.Error(), "revision of auth store is old") {
 		return a.fail(err)

@@ -151,7 +151,7 @@ func (g *gen) roleOp() {
 }
 
 // avoidSecondCopy revokes a range that the role may have behind another one with the same key.
-// Upstream would add it once more, and ours would not (doc/reference/differences.md).
+// Upstream would add it once more, and ours would not (test/spec/deviations.md).
 func (g *gen) avoidSecondCopy(role string, key, end []byte) {
 	same, other := false, false
 	for _, o := range g.ops {

@@ -39,7 +39,7 @@ var rules = []rule{
 	{"hash of the whole store", "it covers tables and marks of the store itself, not only what clients see", applyWholeHash},
 	{"words of the protobuf parser", "they are the parser's own, and change from build to build", applyParserWords},
 	{"deletion from a key on", "a txn that also puts inside is refused (doc/reference/differences.md)", applyFromKey},
-	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (differences.md)", applyHashOfZero},
+	{"hash after a compaction at revision 0", "upstream answers with that compaction's hash from then on (deviations.md)", applyHashOfZero},
 	{"zero byte in a string", "refused as malformed (doc/reference/differences.md)", applyZeroByte},
 	{"invalid comparison", "refused; upstream gets it without a key (corrected.go)", applyInvalidCompare},
 	{"leases in a stream of keys", "upstream leaves them out (doc/reference/guarantees.md)", applyStreamedLeases},
