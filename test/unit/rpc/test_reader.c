@@ -159,6 +159,7 @@ static void beyond_the_quota_no_snapshot_may_stop_the_commits(void **state)
 static void a_series_of_snapshots_grows_the_store_only_halfway(void **state)
 {
     struct world *w = *state;
+    w->space.quota_bytes = 0;
     struct rpc_reader r = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
     w->space.file_bytes = 5000 * MIB;
     w->space.disk_room_bytes = 4900 * MIB;
