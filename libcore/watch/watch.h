@@ -10,7 +10,8 @@
  * A sweep whose watchers all have single keys reads only those keys' rows, which the index lists.
  *
  * A stream that cannot take a whole slice gets sweeps of its own. Such a sweep sleeps with its
- * slice while the stream is full, so each row is read once, at the pace of the client.
+ * slice while the stream is full, so each row is read once, at the pace of the client. The sweeps
+ * of other streams can then take that slice too (watch/kept.h).
  *
  * A watcher whose previous values are slow to read continues in a lane, a group of its own, so that
  * the others need not wait for it (watch_lane.c). It counts as behind until it is live again.
@@ -154,7 +155,7 @@ struct watch_opts {
 #define WATCH_RING_BYTES_MAX (8 * 1024 * 1024)
 /* A batch leaves the ring when it has seen so many calls of watch_shard_trim(), and one more. */
 #define WATCH_RING_TRIMS 4
-/* What sleeping sweeps may hold beside the latest one. The longest sleeper gives way. */
+/* What kept slices and sleeping sweeps may hold beside the latest one. The oldest gives way. */
 #define WATCH_SLEEPING_BYTES_MAX (8 * 1024 * 1024)
 
 /* Gives a shard, freed with watch_shard_free(). Errors: E_NOMEM. */

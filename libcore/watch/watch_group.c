@@ -1,4 +1,5 @@
 /* Where watchers stand: groups, lists of those that wait, the ring of recent batches. */
+#include "watch/kept.h"
 #include "watch/watch_int.h"
 
 /* --- groups -------------------------------------------------------------------------------------- */
@@ -211,6 +212,7 @@ void watch_shard_trim(struct watch_shard *s)
 {
     watch__index_shrink(&s->live.index, s->watcher_count - s->live.count);
     watch__large_collect(s);
+    watch__kept_clear(s);
     int64_t *ends = s->ring.trimmed_at;
     while (s->ring.count > 0 && ring_at(s, 0)->to <= ends[0])
         ring_drop_first(s);

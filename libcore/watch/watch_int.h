@@ -154,7 +154,8 @@ struct watch_shard {
     struct list sweeps;            /* all that are awake */
     struct watch_sweeps shared[3]; /* without `prev_kv`, with it, and for heavy watchers */
     struct list sleepers;          /* the longest first */
-    size_t sleeping_bytes;
+    struct list kept;              /* see watch/kept.h; the oldest first */
+    size_t sleeping_bytes, kept_bytes;
     struct list arrivals; /* watchers that wait for watch_shard_admit() */
     size_t far_count;     /* watchers that did not, since the last call */
     struct list pending;  /* to be given to a sweep */
@@ -238,9 +239,7 @@ struct watch_batch *watch__ring_take(const struct watch_shard *s, int64_t rev, i
 void watch__ring_put(struct watch_shard *s, struct watch_batch *b);
 void watch__ring_clear(struct watch_shard *s);
 
-/* --- watch_pause.c --- */
-
-/* Asserts what the group may hold between two steps. */
+/* watch_pause.c: asserts what the group may hold between two steps. */
 void watch__assert_paused(const struct watch_group *g);
 
 /* --- watch_give.c -------------------------------------------------------------------------------------- */

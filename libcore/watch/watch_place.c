@@ -7,6 +7,7 @@
  * Previous values can take much longer to read than the events. So watchers with `prev_kv` never
  * share a sweep with the others. One that turns out to need many such values is "heavy": it leaves
  * its shared sweep, and shares one only with other heavy watchers until it has caught up. */
+#include "watch/kept.h"
 #include "watch/watch_int.h"
 
 /* --- sets of sweeps --- */
@@ -107,6 +108,7 @@ void watch__sleep(struct watch_shard *s, struct watch_group *g)
         g->sleeping_bytes = s->opts.sleeping_bytes_max / 4;
     s->sleeping_bytes += g->sleeping_bytes;
     list_push_back(&s->sleepers, &g->link);
+    watch__kept_fit(s);
 }
 
 static void wake_set(struct watch_shard *s, const struct watch_sweeps *set)

@@ -1,4 +1,5 @@
 /* The shard: streams and watchers come and go, publications arrive, steps are made. */
+#include "watch/kept.h"
 #include "watch/watch_int.h"
 
 static bool starts_before(const struct heap_item *a, const struct heap_item *b)
@@ -21,6 +22,7 @@ int watch_shard_new(const struct watch_opts *opts, struct watch_shard **out)
     watch__group_init(&s->live, s, true);
     list_init(&s->sweeps);
     list_init(&s->sleepers);
+    list_init(&s->kept);
     list_init(&s->arrivals);
     list_init(&s->pending);
     list_init(&s->waiting);
@@ -42,6 +44,7 @@ void watch_shard_free(struct watch_shard *s)
     ASSERT(list_empty(&s->sweeps) && s->lanes.count == 0);
     watch__group_deinit(s, &s->live);
     watch__ring_clear(s);
+    watch__kept_clear(s);
     heap_deinit(&s->future);
     alloc_free(s->alloc, s->pieces, s->piece_cap * sizeof *s->pieces);
     alloc_free(s->alloc, s, sizeof *s);
@@ -193,6 +196,7 @@ int watch_shard_step(struct watch_shard *s)
         watch__sweep_step(s);
     if (s->live.pos > s->begun_rev) answer_progress(s);
     if (s->watcher_count == 0) watch__ring_clear(s);
+    if (s->behind_count == 0) watch__kept_clear(s);
     watch__assert_paused(&s->live);
     if (s->starved) return E_NOMEM;
     const int rc = work_left(s);

@@ -3,6 +3,7 @@
  * Live watchers and sweeps advance in the same way: take the batch that has the next revision from the ring, or
  * read a slice of history; give it. The one difference is that a sweep goes no further than where the live ones are, and
  * there its watchers join them. */
+#include "watch/kept.h"
 #include "watch/watch_int.h"
 
 /* --- what cannot be read ------------------------------------------------------------------------- */
@@ -103,9 +104,16 @@ static bool open_by_keys(const struct watch_shard *s, struct watch_group *g, int
 static int open_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     const struct watch_sink *sink = &s->opts.sink;
+    struct watch_batch *kept = g->live ? NULL : watch__kept_find(s, g);
+    if (kept != NULL) g->last_bytes = kept->used;
     /* Watchers of quiet keys need nothing of their stream, and go on before a compaction passes. */
     if (g->last_bytes > 0 && watch__may_sleep(g) && !sink->writable(sink->arg, g->stream)) {
         watch__sleep(s, g);
+        return 1;
+    }
+    if (kept != NULL) {
+        g->begun = true;
+        watch__take_batch(g, watch_batch_ref(kept));
         return 1;
     }
     size_t bytes_max = slice_bytes(g);
@@ -178,7 +186,7 @@ static bool stop_at_large(struct watch_shard *s, struct watch_group *g, bool com
     return false;
 }
 
-static int read_slice(struct watch_shard *s, struct watch_group *g)
+static int read_slice(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
     const size_t rows = g->builder.history.narrow ? WATCH_STEP_LISTED_ROWS : WATCH_STEP_ROWS;
     const size_t before = g->builder.batch->used;
@@ -192,12 +200,15 @@ static int read_slice(struct watch_shard *s, struct watch_group *g)
     watch__take_batch(g, watch_builder_take(&g->builder));
     watch__large_offer(s, g, WATCH_LARGE_BATCH);
     g->last_bytes = g->batch->used;
+    /* The last slice is not kept, so that a short history stays one response for everybody. */
+    if (!g->live && g->large[WATCH_LARGE_BATCH] == NULL && g->batch->to < until)
+        watch__kept_add(s, g);
     return 1;
 }
 
 int watch__advance(struct watch_shard *s, struct watch_group *g, int64_t until)
 {
-    if (g->builder.batch != NULL) return read_slice(s, g);
+    if (g->builder.batch != NULL) return read_slice(s, g, until);
     if (g->batch != NULL) {
         if (watch__give(s, g, until) > 0) return 1;
         watch_batch_unref(g->batch);

@@ -471,6 +471,7 @@ static void test_stalled_streams_give_up_their_slices(void **state)
     }
     assert_in_range(heap.live_bytes, 0, WATCH_SLEEPING_BYTES_MAX + 3 * WATCH_SLICE_BYTES);
     assert_int_equal(r.k.backend.open_reads, 0);
+    watch_shard_trim(r.shard); /* frees the slices that are kept for others */
     store.decoded = 0;
     add(&r, STALLED, "k", "", 1);
     read_slowly(&r, &r.st);
@@ -479,6 +480,62 @@ static void test_stalled_streams_give_up_their_slices(void **state)
         read_slowly(&r, &streams[i]);
     end(&r, STALLED + 1, (size_t)(STALLED + 1) * ROWS);
     test_heap_check_empty(&heap);
+}
+
+/* Gives each watcher a stream of its own, and lets those take one response each in turn. */
+static void read_in_turn(struct rig *r, struct watch_stream *streams, size_t count)
+{
+    int64_t current = 0;
+    r->room = 0;
+    for (size_t i = 0; i < count; i++) {
+        watch_stream_open(&streams[i], r->shard);
+        assert_int_equal(watch_add(&watchers[i].w, &streams[i], &current), 0);
+        rig_rest(r);
+    }
+    for (size_t i = 0; watch_shard_behind(r->shard) > 0; i++) {
+        r->room = 1;
+        watch_stream_wake(&streams[i % count]);
+        rig_rest(r);
+    }
+}
+
+static void test_streams_that_catch_up_side_by_side_share_their_slices(void **state)
+{
+    /* The first stream reads a slice while it is alone, and each reads the last one. */
+    enum { STREAMS = 5, AGAIN_BYTES = WATCH_SLICE_BYTES + STREAMS * WATCH_OWN_SLICE_BYTES };
+    static const struct {
+        const char *end;
+        size_t rows;
+    } ranges[] = {{"", ROWS}, {"k250", ROWS / 2}};
+    for (size_t n = 0; n < 2; n++) {
+        struct watch_stream streams[STREAMS];
+        struct rig r;
+        struct test_heap heap;
+        test_heap_init(&heap);
+        begin(&r, &heap.alloc);
+        for (size_t i = 0; i < STREAMS; i++)
+            watchers[i] = rig_watcher(0, "k", ranges[n].end, 1);
+        read_in_turn(&r, streams, STREAMS);
+        assert_in_range(store.decoded, ranges[n].rows, ranges[n].rows + AGAIN_BYTES / VALUE_BYTES);
+        assert_in_range(heap.live_bytes, 0, WATCH_OWN_SLICE_BYTES);
+        end(&r, STREAMS, STREAMS * ranges[n].rows);
+    }
+}
+
+static void test_no_stream_takes_a_slice_that_lacks_its_events(void **state)
+{
+    enum { KINDS = 4 };
+    for (size_t kind = 0; kind < KINDS; kind++) {
+        struct watch_stream streams[2];
+        struct rig r;
+        begin(&r, NULL);
+        watchers[0] = rig_watcher(0, kind == 0 ? "k250" : "k", kind == 1 ? "k250" : "", 1);
+        watchers[0].w.no_put = kind == 2;
+        watchers[1] = rig_watcher(1, "k", "", 1);
+        if (kind == 3) watchers[0].w.start = 2 + ROWS / 2;
+        read_in_turn(&r, streams, 2);
+        end(&r, 2, ROWS + (kind == 2 ? 0 : ROWS / 2));
+    }
 }
 
 int main(void)
@@ -504,6 +561,8 @@ int main(void)
         cmocka_unit_test(test_recent_events_of_other_keys_are_not_copied),
         cmocka_unit_test(test_a_full_stream_takes_watchers_from_ever_further_back),
         cmocka_unit_test(test_stalled_streams_give_up_their_slices),
+        cmocka_unit_test(test_streams_that_catch_up_side_by_side_share_their_slices),
+        cmocka_unit_test(test_no_stream_takes_a_slice_that_lacks_its_events),
     };
     return cmocka_run_group_tests_name("watch work", tests, NULL, NULL);
 }
