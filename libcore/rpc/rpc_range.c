@@ -3,21 +3,15 @@
  * The index is walked in slices between which other requests of this thread are served. A small answer is made in one
  * piece. A large one is a source: pass one has added up the length of its rows, pass two copies them out frame by frame
  * as the client makes room, and holds no read transaction while it waits. Rows in order of keys are measured as the
- * walk finds them and found again in pass two, so that an answer of any length costs a window of rows.
- * Chunks of streams are copied in pass one, where a worker helps, up to COPIED_BYTES_MAX a
- * thread. */
+ * walk finds them and found again in pass two, so that an answer of any length costs a window of rows. */
 #include "rpc/rpc_range_int.h"
 
 #include "apply/check.h"
 #include "base/assert.h"
 #include "etcdserverpb.pb-c.h"
-#include "rpc/send/ahead.h"
 
 enum {
-    COPIED_PER_SLICE_BYTES = GRPC_PULL_BYTES, /* as much as a round of the loop sends */
-    ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS,      /* a shorter answer needs no second walk */
-    COPIED_BYTES_MAX = 8 * 1024 * 1024,
-    COPY_STEP_BYTES = 1024 * 1024, /* chunks of one size get the same memory again */
+    ROWS_KEPT_MAX = 2 * MVCC_SLICE_KEYS, /* a shorter answer needs no second walk */
     ROWS_SHED_MIN = 4 * ROWS_KEPT_MAX,
     SORT_STEPS_PER_JOB = 32, /* a few milliseconds */
     STEPS_PER_PULL = 8       /* walks that find no row, before what was found is sent */
@@ -59,7 +53,6 @@ static struct rpc_range *range_of(struct rpc_thread *t, const struct mvcc_range_
     if (r == NULL) return NULL;
     *r = (struct rpc_range){.t = t, .opts = *o, .bytes = bytes};
     r->emit.place.fetch.t = t;
-    buf_init(&r->emit.copy, t->alloc, INT32_MAX);
     uint8_t *room = (uint8_t *)(r + 1);
     if (o->key.len > 0) memcpy(room, o->key.data, o->key.len);
     if (o->end.len > 0) memcpy(room + o->key.len, o->end.data, o->end.len);
@@ -85,7 +78,6 @@ struct rpc_range *rpc__range_new(struct rpc_call *c, struct bytes msg, bool stre
     r->revision = q->revision;
     r->serializable = q->serializable;
     r->keys_only = q->keys_only;
-    r->emit.copies = stream && !r->keys_only;
     return r;
 }
 
@@ -97,15 +89,9 @@ struct rpc_range *rpc__range_from(const struct rpc_range *r, struct bytes key)
     if (rest == NULL) return NULL;
     rest->revision = r->revision;
     rest->keys_only = r->keys_only;
-    rest->emit.copies = !r->keys_only;
+    rest->in_frames = !r->keys_only;
     rest->emit.place.fetch.jobs_left = r->emit.place.fetch.jobs_left;
     return rest;
-}
-
-static void drop_ahead(struct rpc_range *r)
-{
-    rpc__ahead_end(r->emit.ahead);
-    r->emit.ahead = NULL;
 }
 
 static void close_view(struct rpc_range *r)
@@ -119,10 +105,7 @@ void rpc__range_free(struct rpc_range *r)
 {
     if (r == NULL) return;
     if (r->begun) close_view(r);
-    drop_ahead(r);
     rpc__place_deinit(&r->emit.place);
-    r->t->copied_bytes -= r->emit.copy.cap;
-    buf_deinit(&r->emit.copy);
     grpc_pool_put(r->t->pool, r, r->bytes);
 }
 
@@ -188,53 +171,8 @@ static int walk_on(struct rpc_range *r)
 
 void rpc__range_begin(struct rpc_range *r)
 {
-    struct rpc_emit *e = &r->emit;
     mvcc_range_init(&r->range, &r->view, &r->opts);
     r->begun = true;
-    if (!e->copies) return;
-    /* A copy that grows by doubling is moved several times, and leaves holes in the heap. */
-    ASSERT(e->copy.cap == 0 && (e->row_bytes == 0 || r->opts.limit >= 0));
-    uint64_t bytes = e->row_bytes * (uint64_t)r->opts.limit / 4 * 5;
-    if (bytes > COPY_STEP_BYTES) bytes += -bytes % COPY_STEP_BYTES;
-    e->copies = e->row_bytes <= BACKEND_PART_BYTES &&
-                r->t->copied_bytes + bytes <= rpc_thread_budget(r->t->member, COPIED_BYTES_MAX) &&
-                buf_reserve(&e->copy, (size_t)bytes) == 0;
-    r->t->copied_bytes += e->copy.cap;
-}
-
-/* The copy ends with a long row, or when it outgrows the budget. Pass two reads the other rows. */
-static void copy_row(struct rpc_range *r, struct bytes kv)
-{
-    struct rpc_emit *e = &r->emit;
-    const size_t cap = e->copy.cap;
-    e->copies = buf_reserve(&e->copy, pb_len_size(FIELD_KVS, kv.len)) == 0 &&
-                pb_put_bytes(&e->copy, FIELD_KVS, kv) == 0;
-    r->t->copied_bytes += e->copy.cap - cap;
-    if (!e->copies) return;
-    e->kv_bytes = e->copy.len;
-    e->copied_rows = ++e->place.at;
-    e->copies = kv.len <= BACKEND_PART_BYTES &&
-                (e->copy.cap == cap ||
-                 r->t->copied_bytes <= rpc_thread_budget(r->t->member, COPIED_BYTES_MAX));
-}
-
-static int copy_rows(struct rpc_range *r, const struct rpc_rows *rows)
-{
-    struct rpc_emit *e = &r->emit;
-    struct rpc_place *p = &e->place;
-    if (e->ahead == NULL) e->ahead = rpc__ahead_begin(r->t, &r->range, p->at, e->row_bytes);
-    const size_t bytes_end = e->copy.len + COPIED_PER_SLICE_BYTES;
-    const size_t end = rows->end - p->at < RPC_ROWS_PER_SLICE ? rows->end
-                                                              : p->at + RPC_ROWS_PER_SLICE;
-    while (e->copies && e->copy.len < bytes_end && p->at < end) {
-        struct bytes kv = rpc__ahead_row(e->ahead, p->at);
-        if (kv.len == 0 && rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
-        int rc = kv.len == 0 ? mvcc_view_kv(&r->view, rpc__row_at(rows, p->at), &kv, NULL) : 0;
-        if (rc < 0) return rc;
-        copy_row(r, kv);
-    }
-    if (p->at == rows->end || !e->copies) drop_ahead(r);
-    return 0;
 }
 
 int rpc__range_measure(const struct rpc_call *c, struct rpc_range *r)
@@ -245,10 +183,10 @@ int rpc__range_measure(const struct rpc_call *c, struct rpc_range *r)
     struct rpc_rows rows = rows_of(r);
     rows.may_repeat = rpc__source_may_repeat(c);
     rows.verifies = (r->range.row_count == 1 && !rows.may_repeat) || rpc__store_is_damaged(r->t);
+    rows.in_frames = r->in_frames;
     rows.were_read = r->opts.target == MVCC_SORT_VALUE;
     if (e->place.at < rows.end) e->last = *rpc__row_at(&rows, rows.end - 1);
-    rc = e->copies ? copy_rows(r, &rows)
-                   : rpc__rows_measure(&rows, &e->place, RPC_ROWS_PER_SLICE, &e->kv_bytes);
+    rc = rpc__rows_measure(&rows, &e->place, RPC_ROWS_PER_SLICE, &e->kv_bytes);
     mvcc_view_rest(&r->view);
     if (rc < 0 && rc != E_AGAIN) return rc;
     return e->place.at < rows.end || r->range.state != MVCC_RANGE_DONE;
@@ -272,13 +210,13 @@ static int make_one_piece(struct rpc_range *r, bool measured)
     struct rpc_emit *e = &r->emit;
     struct buf *out = &r->t->out;
     if (e->kv_bytes > RPC_ONE_PIECE_BYTES_MAX || mvcc_range_let_go(&r->range)) return 1;
+    if (r->in_frames && r->range.row_count > 0) return 1;
     const struct rpc_rows rows = rows_of(r);
     buf_reset(out);
     int rc = buf_put(out, e->head, e->head_len);
-    if (rc == 0) rc = buf_put_bytes(out, buf_bytes(&e->copy));
     if (rc < 0) return rc;
     rc = measured ? rpc__rows_put(&rows, &e->place, out) : rpc__rows_try(&rows, &e->place, out);
-    if (rc > 0) rpc__place_seek(&e->place, e->copied_rows);
+    if (rc > 0) rpc__place_seek(&e->place, 0);
     return rc == 0 ? buf_put(out, e->tail, e->tail_len) : rc;
 }
 
@@ -312,7 +250,6 @@ static int source_pull(void *arg, uint8_t *out, size_t cap)
     struct rpc_emit *e = &r->emit;
     struct rpc_frame f = {.data = out, .cap = cap};
     (void)rpc__frame_take(&f, bytes_of(e->head, e->head_len), &e->head_at);
-    (void)rpc__frame_take(&f, buf_bytes(&e->copy), &e->copy_at);
     int rc = r->begun ? pull_rows(r, &f) : 0;
     if (!r->begun) (void)rpc__frame_take(&f, bytes_of(e->tail, e->tail_len), &e->tail_at);
     return rpc__frame_pulled(&f, rc);
@@ -335,8 +272,7 @@ static int send_source(struct rpc_call *c, struct rpc_range *r)
     rpc__fetch_for_source(&r->emit.place.fetch, c);
     if (mvcc_range_let_go(&r->range)) mvcc_range_again(&r->range);
     mvcc_view_suspend(&r->view);
-    if (r->emit.copied_rows == r->range.row_count) close_view(r);
-    int rc = r->begun ? rpc__send_pinned(c, &source, r->view.rev) : rpc__send_source(c, &source);
+    int rc = rpc__send_pinned(c, &source, r->view.rev);
     return rc < 0 ? rc : 1;
 }
 
@@ -352,7 +288,7 @@ static void put_into_field(struct rpc_emit *e, uint32_t field)
 int rpc__range_send(struct rpc_call *c, struct rpc_range *r, uint32_t field)
 {
     if (field != 0) put_into_field(&r->emit, field);
-    rpc__place_seek(&r->emit.place, r->emit.copied_rows);
+    rpc__place_seek(&r->emit.place, 0);
     int rc = make_one_piece(r, true);
     if (rc < 0) return rc;
     rpc__output(c);

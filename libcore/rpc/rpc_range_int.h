@@ -14,13 +14,7 @@ struct rpc_emit {
     struct rpc_place place; /* of the next row to measure or to send */
     uint64_t kv_bytes;      /* of all kvs fields */
     struct mvcc_row last;   /* that was measured */
-    bool copies;            /* pass one keeps its rows in `copy`, while there is room */
-    struct buf copy;
-    size_t copied_rows;
-    int sort_rc;             /* of the last job that has sorted */
-    uint64_t row_bytes;      /* the average of the chunk before; 0: unknown */
-    struct rpc_ahead *ahead; /* has some of the rows that are ready; may be NULL */
-    size_t copy_at;          /* bytes of `copy` that were sent */
+    int sort_rc;            /* of the last job that has sorted */
     uint8_t head[RPC_HEADER_BYTES_MAX + 24], tail[32];
     size_t head_len, head_at, tail_len, tail_at;
 };
@@ -34,8 +28,9 @@ struct rpc_range {
     struct rpc_thread *t;
     int64_t revision;
     bool serializable, keys_only;
-    bool begun;   /* view and range are open */
-    size_t bytes; /* of this block: key and end stand behind it */
+    bool in_frames; /* as in struct rpc_rows; set for all chunks but a stream's first */
+    bool begun;     /* view and range are open */
+    size_t bytes;   /* of this block: key and end stand behind it */
 };
 
 /* Decodes and checks (`stream`: as RangeStream); gives a block of the thread's pool, or ends the

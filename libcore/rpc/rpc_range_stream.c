@@ -60,7 +60,6 @@ static int make_next(struct stream *s, struct rpc_range **out)
     if (rc < 0) return rc;
     *out = rpc__range_from(r, buf_bytes(key));
     if (*out == NULL) return E_NOMEM;
-    (*out)->emit.row_bytes = r->emit.kv_bytes / r->range.row_count;
     struct mvcc_range_opts *o = &(*out)->opts;
     o->limit = within_limit(s, next_rows(r));
     o->count_only = o->limit == 0;

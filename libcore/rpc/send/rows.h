@@ -7,8 +7,7 @@
  * frame, unsent.h keeps the rest for the next one.
  *
  * Reading while sending has two costs. First, a row that is not in the page cache would block the
- * I/O thread with all its connections, so fetch.h lets a worker read such rows beforehand. ahead.h
- * likewise lets a worker share the reading of a RangeStream.
+ * I/O thread with all its connections, so fetch.h lets a worker read such rows beforehand.
  *
  * Second, the response pins its revision until the client has read it, which holds compaction back.
  * spool.h ends the pin by copying the unsent rest into memory, or into a file (spool_file.h).
@@ -40,6 +39,7 @@ struct rpc_rows {
     bool keys_only;
     bool were_read;  /* a sort has read the rows, so measuring cannot find new damage */
     bool may_repeat; /* see rpc__source_may_repeat() */
+    bool in_frames;  /* the response will not be made in one piece, however short it is */
     bool verifies;   /* measuring verifies each row, so damage is found before any is sent */
 };
 

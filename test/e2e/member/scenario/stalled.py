@@ -44,11 +44,11 @@ def cost_little(m, links, owed_mib, most_mib):
 
 
 def streams_hold_no_chunks(folder):
-    """The chunks would be 300 MiB. Allowed: a part of a row each, and twice 8 MiB of copies."""
+    """The chunks would be 300 MiB. Allowed: a part of a row each."""
     m = filled(folder, 30, MIB, "--io-threads", "1")
     links = [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)]
     cost_little(m, links, 10, 48)
-    expect(m.ctl("get", "--prefix", "k") == "".join(f"k{i:07d}\n{'v' * MIB}\n" for i in range(30)), True, "chunks of either kind")
+    expect(m.ctl("get", "--prefix", "k") == "".join(f"k{i:07d}\n{'v' * MIB}\n" for i in range(30)), True, "all chunks")
 
 
 def a_list_leaves_no_memory_behind(folder):
