@@ -232,7 +232,7 @@ struct row_reader {
     enum row_want want;
     unsigned kept_codecs;     /* from row_kept_codecs() */
     struct ZSTD_DCtx_s *zstd; /* NULL until needed */
-    struct buf body, value, frame;
+    struct buf body, value, frame, window;
     _Atomic uint64_t *decompressed_bytes; /* is counted up, unless NULL */
     const uint8_t *next_page; /* is prefetched while a record is verified, unless NULL */
     /* The last row that began with a ROW_FIRST record. */

@@ -2,7 +2,8 @@
  *
  * Indexing the dictionary costs more than compressing a pod, so a compressor does it once, and
  * starts each block from a copy of that state. It also copies each part to the end of its own copy
- * of the dictionary, because liblz4 is faster when the two are adjacent.
+ * of the dictionary, because liblz4 is faster when the two are adjacent. A reader likewise
+ * decompresses a short value to the end of its own copy, which saves a quarter of the time for a pod.
  *
  * liblz4 compresses and decompresses whole blocks. Two small jobs read a block's sequences here:
  * measuring what the dictionary has contributed, and decoding only a value's first bytes, which
@@ -21,6 +22,7 @@
 enum {
     PART_BYTES = 64 * 1024,
     DICTIONARY_BYTES = 64 * 1024,
+    ADJACENT_BYTES_MAX = 32 * 1024, /* a longer value takes little of itself from the dictionary */
     LENGTH_BYTES = 4,
     DISTANCE_BYTES = 2,
     MATCH_BYTES_MIN = 4,
@@ -103,20 +105,38 @@ static struct bytes take_block(struct bytes *packed)
     return take(packed, length.len == LENGTH_BYTES ? endian_load_le32(length.data) : 0);
 }
 
-int row_lz4_decompress(struct bytes packed, uint8_t *to, size_t len)
+/* liblz4 is slower near the end of its buffer, which has `slack` more bytes. */
+static int decompress(struct bytes dictionary, struct bytes packed, uint8_t *to, size_t len,
+                      int slack)
 {
     ASSERT(packed.len <= INT32_MAX);
-    const struct bytes dictionary = backend__dictionary();
     for (size_t at = 0; at < len; at += PART_BYTES) {
         if (row_lz4_frame_bytes(packed) == 0) return E_CORRUPT;
         const struct bytes block = take_block(&packed);
         const int part = (int)least(len - at, PART_BYTES);
-        const int n =
-            LZ4_decompress_safe_usingDict((const char *)block.data, (char *)to + at, (int)block.len,
-                                          part, (const char *)dictionary.data, (int)dictionary.len);
+        const int n = LZ4_decompress_safe_usingDict(
+            (const char *)block.data, (char *)to + at, (int)block.len, part + slack,
+            (const char *)dictionary.data, (int)dictionary.len);
         if (n != part) return E_CORRUPT;
     }
     return packed.len == 0 ? 0 : E_CORRUPT;
+}
+
+int row_lz4_decompress(struct buf *window, struct bytes packed, uint8_t *to, size_t len)
+{
+    const struct bytes dictionary = backend__dictionary();
+    if (len > ADJACENT_BYTES_MAX) return decompress(dictionary, packed, to, len, 0);
+    if (window->len == 0) {
+        if (buf_reserve(window, dictionary.len + ADJACENT_BYTES_MAX + BACKEND_SLACK_BYTES) < 0)
+            return E_NOMEM;
+        (void)buf_put_bytes(window, dictionary);
+    }
+    ASSERT(window->len == dictionary.len);
+    if (buf_reserve(window, len + BACKEND_SLACK_BYTES) < 0) return E_NOMEM;
+    const int rc =
+        decompress(buf_bytes(window), packed, window->data + window->len, len, BACKEND_SLACK_BYTES);
+    if (rc == 0) memcpy(to, window->data + window->len, len);
+    return rc;
 }
 
 /* --- sequences -------------------------------------------------------------------------------- */
@@ -160,9 +180,13 @@ size_t row_lz4_decompress_start(struct bytes packed, uint8_t *to, size_t len)
         memcpy(to + at, s.literals.data, literals);
         at += literals;
         if (s.distance == 0) break;
-        for (const size_t end = least(at + s.match_bytes, len); at < end; at++) {
-            to[at] = s.distance <= at ? to[at - s.distance]
-                                      : dictionary.data[dictionary.len - (s.distance - at)];
+        for (const size_t end = least(at + s.match_bytes, len); at < end;) {
+            /* A match may overlap itself, or pass from the dictionary into the value. */
+            const bool own = s.distance <= at;
+            const size_t back = own ? s.distance : s.distance - at;
+            const size_t n = least(end - at, back);
+            memcpy(to + at, (own ? to + at : dictionary.data + dictionary.len) - back, n);
+            at += n;
         }
     }
     return at;

@@ -4,11 +4,12 @@
  * refer to the dictionary but to no other part. So a reader can begin at any frame.
  *
  * All functions borrow their spans, and `packed` may be damaged. Thread: one at a time for each
- * compressor; reading has no state. */
+ * compressor and for each window. */
 #ifndef BACKEND_ROW_LZ4_H
 #define BACKEND_ROW_LZ4_H
 
 #include "base/alloc.h"
+#include "base/buf.h"
 #include "base/bytes.h"
 
 struct row_lz4;
@@ -23,8 +24,9 @@ size_t row_lz4_compress(struct row_lz4 *z, struct bytes plain, uint8_t *to, size
 /* Returns the length of the first frame of `packed`, or 0 if that frame is incomplete. */
 size_t row_lz4_frame_bytes(struct bytes packed);
 
-/* Decompresses whole frames to exactly `len` bytes. Errors: E_CORRUPT. */
-int row_lz4_decompress(struct bytes packed, uint8_t *to, size_t len);
+/* Decompresses whole frames to exactly `len` bytes. `window` is empty at first, and is kept for the
+ * next call; it takes at most 128 KiB. Errors: E_CORRUPT, E_NOMEM. */
+int row_lz4_decompress(struct buf *window, struct bytes packed, uint8_t *to, size_t len);
 
 /* Decompresses up to `len` bytes from the beginning of a frame, and returns their number. */
 size_t row_lz4_decompress_start(struct bytes packed, uint8_t *to, size_t len);

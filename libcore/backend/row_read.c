@@ -23,6 +23,7 @@ void row_reader_init(struct row_reader *r, const struct alloc *alloc)
     buf_init(&r->body, alloc, INT32_MAX);
     buf_init(&r->value, alloc, INT32_MAX);
     buf_init(&r->frame, alloc, INT32_MAX);
+    buf_init(&r->window, alloc, INT32_MAX);
 }
 
 void row_reader_deinit(struct row_reader *r)
@@ -32,6 +33,7 @@ void row_reader_deinit(struct row_reader *r)
     buf_deinit(&r->body);
     buf_deinit(&r->value);
     buf_deinit(&r->frame);
+    buf_deinit(&r->window);
 }
 
 static void trim(struct buf *b)
@@ -200,7 +202,7 @@ int row_decompress(struct row_reader *r, struct bytes packed, uint8_t *to, size_
 {
     ASSERT(r->head.codec != ROW_CODEC_NONE);
     count_decompressed(r, len);
-    if (r->head.codec == ROW_CODEC_LZ4) return row_lz4_decompress(packed, to, len);
+    if (r->head.codec == ROW_CODEC_LZ4) return row_lz4_decompress(&r->window, packed, to, len);
     if (r->zstd == NULL) r->zstd = ZSTD_createDCtx();
     if (r->zstd == NULL) return E_NOMEM;
     /* Our dictionary has no entropy tables, so zstd only notes its address. */

@@ -125,7 +125,10 @@ static void read_as_lz4(struct bytes frame)
     static uint8_t theirs[sizeof ours];
     const size_t len = row_lz4_decompress_start(frame, ours, sizeof ours);
     (void)row_lz4_dictionary_saves(frame, SIZE_MAX);
-    must(row_lz4_decompress(frame, theirs, len) < 0 || memcmp(ours, theirs, len) == 0);
+    struct buf window;
+    buf_init(&window, &os_heap, INT32_MAX);
+    must(row_lz4_decompress(&window, frame, theirs, len) < 0 || memcmp(ours, theirs, len) == 0);
+    buf_deinit(&window);
 }
 
 /* The value repeats the input, or is noise. */

@@ -23,13 +23,24 @@ static void the_dictionary_is_frozen(void **state)
 static const uint8_t FRAME[] = "\21\0\0\0\24<\11\0\300twelve bytes";
 enum { FRAME_BYTES = sizeof FRAME - 1, CONTENT_BYTES = 21 };
 
+static int decompress(struct bytes packed, uint8_t *to, size_t len)
+{
+    struct test_heap heap;
+    struct buf window;
+    test_heap_init(&heap);
+    buf_init(&window, &heap.alloc, INT32_MAX);
+    const int rc = row_lz4_decompress(&window, packed, to, len);
+    buf_deinit(&window);
+    return rc;
+}
+
 static void a_frame_is_read_as_the_format_page_says(void **state)
 {
     const struct bytes dictionary = backend__dictionary();
     uint8_t expected[] = "<........twelve bytes";
     uint8_t got[CONTENT_BYTES];
     memcpy(expected + 1, dictionary.data + dictionary.len - 8, 8);
-    assert_int_equal(row_lz4_decompress(bytes_of(FRAME, FRAME_BYTES), got, sizeof got), 0);
+    assert_int_equal(decompress(bytes_of(FRAME, FRAME_BYTES), got, sizeof got), 0);
     assert_memory_equal(got, expected, sizeof got);
 }
 
@@ -38,7 +49,7 @@ static void a_frame_of_another_length_is_damage(void **state)
     uint8_t got[CONTENT_BYTES + 1];
     for (size_t stored = 0; stored <= FRAME_BYTES + 1; stored++) {
         for (size_t len = 1; len <= sizeof got; len++) {
-            assert_int_equal(row_lz4_decompress(bytes_of(FRAME, stored), got, len),
+            assert_int_equal(decompress(bytes_of(FRAME, stored), got, len),
                              stored == FRAME_BYTES && len == CONTENT_BYTES ? 0 : E_CORRUPT);
         }
     }
