@@ -41,7 +41,7 @@ struct backend_size {
 struct backend_brief {
     struct bytes bytes; /* the KeyValue; it may lack its field `value` */
     size_t whole_bytes; /* with that field */
-    uint32_t whole_crc; /* the CRC-32C of those bytes, unless `in_place` */
+    uint32_t whole_crc; /* the CRC-32C of those bytes; if `in_place`, it may be 0 for unknown */
     bool in_place; /* `bytes` lacks nothing, and is valid as long as values of other tables are */
 };
 

@@ -248,7 +248,7 @@ static void count_copies(struct mvcc_compact *c, const struct mvcc_batch_row *ro
     c->passed_bytes += row->kv_bytes;
     if (kept) return;
     c->copied_bytes += c->passed_bytes < PAGE_BYTES ? c->passed_bytes : PAGE_BYTES;
-    if (!row->copied) {
+    if (!row->is_short) {
         c->long_copied_bytes += c->passed_bytes < LONG_ROW_COPIED_BYTES ? c->passed_bytes
                                                                         : LONG_ROW_COPIED_BYTES;
     }

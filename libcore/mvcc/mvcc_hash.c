@@ -26,18 +26,25 @@ void mvcc__batch_reset(struct mvcc_batch *b)
     buf_reset(&b->bytes);
 }
 
-/* Joining a checksum to the hash costs as much as hashing some kilobytes, so short rows are copied
- * whole. */
+/* The backend has mostly computed a row's checksum to verify it. Joining that to the hash costs as
+ * much as hashing some hundred bytes, so shorter rows are copied whole. */
+static bool has_crc(const struct backend_brief *v)
+{
+    enum { JOINED_BYTES_MIN = 512 };
+    return !v->in_place || (v->whole_crc != 0 && v->whole_bytes >= JOINED_BYTES_MIN);
+}
+
 static int batch_keep(struct mvcc_batch *b, struct mvcc_batch_row *row,
                       const struct backend_brief *v, struct bytes key)
 {
     enum { SHORT_BYTES_MAX = 4096 };
-    row->copied = v->in_place && v->bytes.len <= SHORT_BYTES_MAX;
+    row->is_short = v->in_place && v->bytes.len <= SHORT_BYTES_MAX;
+    row->copied = row->is_short && !has_crc(v);
     row->kv_at = row->key_at = b->bytes.len;
     row->kv_bytes = v->whole_bytes;
     row->key_bytes = key.len;
     if (row->copied && key.len > 0) row->key_at += (size_t)(key.data - v->bytes.data);
-    if (!row->copied) row->kv_crc = v->in_place ? crc32c(v->bytes) : v->whole_crc;
+    if (!row->copied) row->kv_crc = has_crc(v) ? v->whole_crc : crc32c(v->bytes);
     /* One byte more, so that even an empty row has an address. */
     int rc = buf_reserve(&b->bytes, 1);
     return rc < 0 ? rc : buf_put_bytes(&b->bytes, row->copied ? v->bytes : key);
@@ -269,8 +276,8 @@ static size_t hash_add(struct mvcc_hash_all *h, struct bytes k, struct bytes v)
     if (hash_skips((enum table)h->table, k)) return 1;
     const struct backend_brief row = h->brief != NULL ? *h->brief : backend_brief_of(v);
     h->crc = crc32c_update(h->crc, k.data, k.len);
-    h->crc = row.in_place ? crc32c_update(h->crc, v.data, v.len)
-                          : crc32c_combine(h->crc, row.whole_crc, row.whole_bytes);
+    h->crc = has_crc(&row) ? crc32c_combine(h->crc, row.whole_crc, row.whole_bytes)
+                           : crc32c_update(h->crc, v.data, v.len);
     return cost_of(row.whole_bytes);
 }
 

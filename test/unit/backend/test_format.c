@@ -65,6 +65,7 @@ static void expect_brief(const struct backend_brief *brief, struct bytes whole)
     assert_int_equal(got.value.len, brief->in_place ? put.value.len : 0);
     assert_int_equal(brief->whole_bytes, whole.len);
     assert_int_equal(brief->in_place ? crc32c(brief->bytes) : brief->whole_crc, crc32c(whole));
+    if (brief->whole_crc != 0) assert_int_equal(brief->whole_crc, crc32c(whole));
 }
 
 /* Expects that `key` is the last row. */
