@@ -9,6 +9,7 @@
 ## make bench-kubernetes-large      an operator's jobs on three members with KUBE_GB=30 of pods
 ## make bench-kubernetes-apiserver  the writes through the kube-apiserver in KUBERNETES=DIR
 ## make bench-volumes compactions and other background work on emulated cloud volumes; needs root
+## make bench-quiet  what an idle or quiet member writes to its device, and its size; needs root
 ## make bench-secure only the rows of `make bench` with mutual TLS and authentication
 ## make bench-logins put latency while 200 clients send wrong passwords
 ## make bench-steady how compaction, defragmentation and other big jobs affect puts and watchers
@@ -38,7 +39,7 @@ bench_COMMAND = test/bench/smoke
 
 BENCHES := secure logins steady soak files costs json proxy replay v2 cluster cluster-soak faults store codec \
     kubernetes kubernetes-rate kubernetes-large kubernetes-apiserver memory-soak \
-    commands moves pairs h2load shapes bystanders volumes report
+    commands moves pairs h2load shapes bystanders volumes quiet report
 .PHONY: bench $(BENCHES:%=bench-%) bench-smoke
 bench: all test-programs
 	@$(SUITE_ENV) test/bench/run

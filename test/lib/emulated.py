@@ -138,9 +138,9 @@ def formatted(kind="ext4", megabytes=1024, mkfs=()):
 
 
 @contextlib.contextmanager
-def loop_device(fd, flags=0):
+def loop_device(fd, flags=0, block_bytes=SECTOR_BYTES):
     """Yields the path of a loop device on the file. It detaches itself after its last use."""
-    config = struct.pack("II52xI240x", fd, SECTOR_BYTES, flags | LO_FLAGS_AUTOCLEAR)
+    config = struct.pack("II52xI240x", fd, block_bytes, flags | LO_FLAGS_AUTOCLEAR)
     with open("/dev/loop-control", "rb") as control:
         for attempts_left in reversed(range(100)):  # Another process may take the same one.
             path = f"/dev/loop{fcntl.ioctl(control, LOOP_CTL_GET_FREE)}"
