@@ -186,6 +186,8 @@ struct node_status {
     _Atomic bool compaction_awaited; /* a request or an entry waits for a compaction to end */
     /* Another member has a NOSPACE alarm, and all such alarms were raised only for their disks. */
     _Atomic bool others_disk_alarms;
+    _Atomic bool trickles; /* the store's next commit waits, since few writes arrive */
+    _Atomic bool archived; /* an archiver follows the WAL */
     _Atomic bool stopped;
     _Atomic bool handed_over; /* node_raft_hand_over() has ended, with or without success */
     struct health_status health;

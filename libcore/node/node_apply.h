@@ -5,7 +5,7 @@
  * entry.
  *
  * When the store commits (doc/dev/design.md, rules 4 and 5): a change starts a timer of
- * `commit_interval_ns`, or of `rare_commit_interval_ns` in a steady flow of writes. A write buffer
+ * `commit_interval_ns`, or a longer one in a steady flow of writes or a trickle. A write buffer
  * of a few megabytes, a scheduled compaction, a defragmentation, a snapshot, a stop and
  * node_apply_flush() commit at once. A new index and term alone wait for the next commit. No commit
  * is above the WAL's durable index, since a restart could not reconcile the two.
@@ -58,6 +58,8 @@ struct node_apply_opts {
     raft_index snapshot_index;       /* of the newest snapshot record in the WAL */
     raft_index replay_index;         /* the first entry from raft follows this index */
     etcd_version storage_version;    /* of the store; 0: none is recorded */
+    /* Replaces the rare interval while little is pending; 0: never. */
+    int64_t trickle_commit_interval_ns;
     bool has_hazard;   /* the WAL has an applied entry that would harm upstream (apply/hazard.h) */
     bool auto_disarm;  /* a leader clears a NOSPACE alarm that names no member */
     bool damaged;      /* as if node_apply_damaged() had been called */

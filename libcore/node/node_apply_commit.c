@@ -19,7 +19,8 @@ enum { EARLY_COMMIT_BYTES = 3 * 1024 * 1024 };
 enum {
     /* The quota counts the runs uncompressed. This is more than both hold between two commits. */
     NEAR_QUOTA_BYTES = 16 * 1024 * 1024,
-    /* So much is committed as soon as the writes pause, for a script that then reads the size. */
+    /* So much is committed as soon as the writes pause, for a script that then reads the size.
+     * Less is not worth the ten requests of a commit while writes trickle in. */
     BURST_BYTES = 64 * 1024
 };
 
@@ -50,16 +51,39 @@ static void choose_interval(struct node_apply *n, const struct apply_output *out
     const bool idle = c->written_ns == 0 || n->now_ns - c->written_ns >= IDLE_NS;
     c->prompt |= idle || out->members_changed || out->alarms_changed || auth != c->auth;
     c->auth = auth;
+    if (idle) c->flow_since_ns = n->now_ns;
     if (out->published_to != 0) c->written_ns = n->now_ns;
+}
+
+/* The flow must have lasted, so that a script's few writes do not wait long. A small entry may
+ * delete many keys, so the run counts too. */
+static bool is_trickle(const struct node_apply *n)
+{
+    const struct node__commit *c = &n->commit;
+    ASSERT(c->dirty_since_ns >= 0);
+    return n->opts.trickle_commit_interval_ns != 0 &&
+           c->dirty_since_ns - c->flow_since_ns >= n->opts.trickle_commit_interval_ns &&
+           c->bytes < BURST_BYTES && mvcc_active_bytes(n->mvcc) < BURST_BYTES;
+}
+
+static bool is_rare(const struct node_apply *n)
+{
+    ASSERT(n->core != NULL);
+    return n->opts.rare_commit_interval_ns != 0 && !n->commit.prompt && n->space == NODE_SPACE_OK &&
+           apply_quota_has_room(n->core, NEAR_QUOTA_BYTES);
+}
+
+static int64_t interval_ns(const struct node_apply *n)
+{
+    ASSERT(n->commit.dirty_since_ns >= 0);
+    if (!is_rare(n)) return n->opts.commit_interval_ns;
+    return is_trickle(n) ? n->opts.trickle_commit_interval_ns : n->opts.rare_commit_interval_ns;
 }
 
 int64_t node__commit_deadline(const struct node_apply *n)
 {
     ASSERT(n->commit.dirty_since_ns >= 0);
-    const bool rare = n->opts.rare_commit_interval_ns != 0 && !n->commit.prompt &&
-                      n->space == NODE_SPACE_OK && apply_quota_has_room(n->core, NEAR_QUOTA_BYTES);
-    return n->commit.dirty_since_ns +
-           (rare ? n->opts.rare_commit_interval_ns : n->opts.commit_interval_ns);
+    return n->commit.dirty_since_ns + interval_ns(n);
 }
 
 /* A tick notices this. As a deadline, it would move the driver's timer with every write. */
@@ -69,6 +93,15 @@ static bool burst_has_ended(const struct node_apply *n)
     return n->opts.rare_commit_interval_ns != 0 && n->commit.bytes >= BURST_BYTES &&
            n->now_ns - n->commit.written_ns >= n->opts.commit_interval_ns &&
            n->now_ns - n->commit.dirty_since_ns >= n->opts.commit_interval_ns;
+}
+
+/* For the raft half, which then spares the WAL a write after each entry. */
+static void publish_trickle(const struct node_apply *n)
+{
+    ASSERT(n->opts.status != NULL);
+    const bool trickles = n->commit.dirty_since_ns >= 0 && is_trickle(n) && is_rare(n);
+    if (atomic_load(&n->opts.status->trickles) != trickles)
+        atomic_store(&n->opts.status->trickles, trickles);
 }
 
 void node__sealed(struct node_apply *n, const struct apply_output *out, size_t entry_bytes)
@@ -92,6 +125,7 @@ void node__sealed(struct node_apply *n, const struct apply_output *out, size_t e
     if (n->opts.commit_limit != 0 && n->commit.entries >= n->opts.commit_limit)
         n->commit.wanted = true;
     if (mvcc_active_bytes(n->mvcc) >= early_commit_bytes(n)) n->commit.wanted = true;
+    publish_trickle(n);
 }
 
 /* Returns the portion that a commit takes along. The copy of a defragmentation would have to remove

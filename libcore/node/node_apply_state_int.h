@@ -56,6 +56,7 @@ struct node__commit {
     bool open;
     struct mvcc_run *held_run; /* of the open commit, until the WAL has its last entry */
     int64_t written_ns;        /* when the last revision was published; 0: none was */
+    int64_t flow_since_ns;     /* when the last pause in the writes ended */
     uintptr_t auth;            /* the version after the last entry; only compared */
     /* The next one. */
     bool wanted;

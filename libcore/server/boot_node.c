@@ -105,6 +105,8 @@ static int apply_new_half(struct server *s, struct start *st, struct errmsg *em)
         .election_ticks = (uint32_t)(c->election_timeout / c->heartbeat_interval),
         .commit_interval_ns = interval,
         .rare_commit_interval_ns = c->backend_batch_interval == 0 ? 10 * interval : 0,
+        /* With the commit's own time, a copy of the store's file lacks at most ten seconds. */
+        .trickle_commit_interval_ns = c->backend_batch_interval == 0 ? 90 * interval : 0,
         .commit_limit = c->backend_batch_limit > 0 ? (uint64_t)c->backend_batch_limit : 0,
         .run_bytes_max = node_buffer_bytes(c->memory_limit, RUN_BYTES_MAX),
         .snapshot_count = c->snapshot_count,

@@ -113,7 +113,7 @@ struct member_world {
     uint32_t appends_max;
     uint32_t budget; /* of each run of the apply half; 0: 64 */
     size_t run_bytes_max;
-    int64_t rare_commit_interval_ns;
+    int64_t rare_commit_interval_ns, trickle_commit_interval_ns;
     int64_t checkpoint_interval_ns; /* of leases */
     int64_t quota_bytes;
     uint64_t store_bytes; /* that a commit reports; 0: 4096 */
@@ -687,6 +687,7 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .election_ticks = 10,
         .commit_interval_ns = MEMBER_TICK_NS,
         .rare_commit_interval_ns = w->rare_commit_interval_ns,
+        .trickle_commit_interval_ns = w->trickle_commit_interval_ns,
         .run_bytes_max = w->run_bytes_max,
         .snapshot_count = w->snapshot_count,
         .catchup_entries = w->catchup_entries,

@@ -29,6 +29,7 @@ static bool follow_archiver(struct server *s, uint64_t now_ns)
     const uint64_t kept_for = atomic_load(&a->kept_for);
     uint64_t segment = 0;
     a->follows = pulse_wanted(&s->control.pulse, &segment);
+    atomic_store(&s->status.archived, a->follows);
     if (a->follows) {
         a->position = segment + 1;
         a->seen_ns = now_ns;
