@@ -11,10 +11,12 @@
 
 #define REVISION_NS     INT64_C(300000000000) /* between two checks by revision */
 #define REVS_BYTES_MAX  ((size_t)64 << 20)    /* 8 million checks: a century of them */
-#define SAVE_NS         INT64_C(10000000000)  /* between two saves; a restart loses up to that */
+#define SAVE_NS         INT64_C(10000000000)  /* between two saves, at least */
 #define SAVE_NS_PER_REV INT64_C(8000000)      /* a long schedule is saved at 1 kB a second */
+#define YOUNG_NS        INT64_C(30000000000)  /* after a start, saves need no write */
 
 enum { CHECKS_PER_PERIOD = 10 };
+enum { UPTIME_SHARE = 8 }; /* saves become rarer, since a crash may lose this part of the uptime */
 
 /* A saved schedule is a list of little-endian 64-bit numbers: these, then the noted revisions, and
  * then the CRC-32C of all that. Bytes after it are left from a longer one. */
@@ -36,6 +38,7 @@ void maintenance_compaction_init(struct maintenance_compaction *a, const struct 
                                          .interval_ns = REVISION_NS,
                                          .last_ns = now_ns,
                                          .noted_ns = now_ns,
+                                         .started_ns = now_ns,
                                          .saved_ns = now_ns};
     buf_init(&a->saved, alloc, REVS_BYTES_MAX);
     buf_init(&a->revs, alloc, REVS_BYTES_MAX);
@@ -123,11 +126,20 @@ static int put_number(struct buf *out, int64_t number)
     return buf_put(out, raw, sizeof raw);
 }
 
-bool maintenance_compaction_save(struct maintenance_compaction *a, int64_t now_ns)
+bool maintenance_compaction_save_due(const struct maintenance_compaction *a, int64_t rev,
+                                     int64_t now_ns)
 {
     const int64_t count = (int64_t)(noted(a) - a->first);
-    if (now_ns - a->saved_ns < smaller(a->interval_ns, SAVE_NS + count * SAVE_NS_PER_REV))
-        return false;
+    const int64_t uptime_ns = now_ns - a->started_ns;
+    const int64_t share_ns = uptime_ns / UPTIME_SHARE;
+    const int64_t pause_ns = (share_ns > SAVE_NS ? share_ns : SAVE_NS) + count * SAVE_NS_PER_REV;
+    return (rev != a->saved_rev || uptime_ns < YOUNG_NS) &&
+           now_ns - a->saved_ns >= smaller(a->interval_ns, pause_ns);
+}
+
+bool maintenance_compaction_save(struct maintenance_compaction *a, int64_t rev, int64_t now_ns)
+{
+    const int64_t count = (int64_t)(noted(a) - a->first);
     const int64_t head[HEAD_NUMBERS] = {
         [MODE] = a->mode,
         [RETENTION] = a->retention,
@@ -137,6 +149,7 @@ bool maintenance_compaction_save(struct maintenance_compaction *a, int64_t now_n
         [REV_COUNT] = count};
     int rc = 0;
     a->saved_ns = now_ns;
+    a->saved_rev = rev;
     buf_reset(&a->saved);
     for (size_t i = 0; i < HEAD_NUMBERS && rc == 0; i++)
         rc = put_number(&a->saved, head[i]);

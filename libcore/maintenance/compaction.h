@@ -6,8 +6,9 @@
  * minutes, all but the newest N revisions are compacted. The times are upstream's, because clients
  * rely on what they can still read.
  *
- * The schedule is saved every few seconds, and continues after a restart. Only the time in which
- * the member has run counts, so no change of the wall clock can shorten the history.
+ * The schedule is saved, and continues after a restart. Only the time in which the member has run
+ * counts, so no change of the wall clock can shorten the history. A crash loses a small part of
+ * that time, and the time since the last write, in which the member has left its disk alone.
  *
  * Thread: one at a time. */
 #ifndef MAINTENANCE_COMPACTION_H
@@ -30,7 +31,8 @@ struct maintenance_compaction {
     int64_t last_ns;     /* of the last compaction, or the start */
     int64_t last_rev;
     int64_t noted_ns; /* of the last check, or the start */
-    int64_t saved_ns;
+    int64_t started_ns, saved_ns;
+    int64_t saved_rev;
     struct buf revs; /* the noted revisions, an int64_t each; `first` is the oldest that counts */
     size_t first, keep;
     struct buf saved; /* the result of maintenance_compaction_save() */
@@ -55,9 +57,12 @@ void maintenance_compaction_done(struct maintenance_compaction *a, int64_t rev, 
 /* Returns the size of the longest schedule that `a` can save or resume. */
 size_t maintenance_compaction_saved_bytes_max(const struct maintenance_compaction *a);
 
-/* Returns true if it is time to save the schedule, and has then encoded it into `a->saved`. No
- * other function touches that buffer, so another thread may read it until the next call. */
-bool maintenance_compaction_save(struct maintenance_compaction *a, int64_t now_ns);
+/* Returns true if it is time to save the schedule of a store at revision `rev`. */
+bool maintenance_compaction_save_due(const struct maintenance_compaction *a, int64_t rev,
+                                     int64_t now_ns);
+/* Encodes the schedule into `a->saved`, and returns false without memory. No other function touches
+ * that buffer, so another thread may read it until the next call. */
+bool maintenance_compaction_save(struct maintenance_compaction *a, int64_t rev, int64_t now_ns);
 
 /* Continues a saved schedule (borrowed), right after init, for a store at revision `rev`.
  * Errors: E_INVAL it is torn, or belongs to other settings; E_NOMEM. */

@@ -7,6 +7,10 @@
 /* A hundred years, so that sums of times cannot overflow. */
 #define INTERVAL_NS_MAX INT64_C(3153600000000000000)
 
+/* Saves become rarer, since a crash may lose this part of what the process has done. */
+enum { UNSAVED_SHARE = 8 };
+#define SAVE_NS INT64_C(60000000000) /* between the first saves */
+
 static int64_t least(int64_t a, int64_t b)
 {
     return a < b ? a : b;
@@ -53,4 +57,20 @@ void maintenance_scrub_sliced(struct maintenance_scrub *p, uint32_t progress, in
         due_ns = least(due_ns, now_ns + MAINTENANCE_SCRUB_PAUSE_NS_MAX);
     }
     p->due_ns = most(due_ns, now_ns + (int64_t)pace_pause_ns(PACE_CHECK, (uint64_t)took_ns));
+}
+
+bool maintenance_scrub_saves(struct maintenance_scrub *p, uint64_t index, bool damage,
+                             int64_t now_ns)
+{
+    if (!p->sliced) {
+        p->sliced = true;
+        p->first_ns = p->saved_ns = now_ns;
+        p->saved_index = index;
+    }
+    const int64_t pause_ns = SAVE_NS + (now_ns - p->first_ns) / UNSAVED_SHARE;
+    if (p->running && now_ns - p->saved_ns < pause_ns) return false;
+    if (index == p->saved_index && !damage) return false;
+    p->saved_ns = now_ns;
+    p->saved_index = index;
+    return true;
 }

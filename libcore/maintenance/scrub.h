@@ -23,6 +23,9 @@ struct maintenance_scrub {
     int64_t began_ns; /* of the running pass, or the last one */
     int64_t due_ns;   /* of the next slice */
     bool running;
+    bool sliced;                /* by this process; the next three count only then */
+    int64_t first_ns, saved_ns; /* of its first slice, and of its last save */
+    uint64_t saved_index;
 };
 
 /* What an earlier process has left. */
@@ -42,5 +45,11 @@ bool maintenance_scrub_begin(struct maintenance_scrub *p, int64_t now_ns);
  * MAINTENANCE_SCRUB_WHOLE ends the pass. */
 void maintenance_scrub_sliced(struct maintenance_scrub *p, uint32_t progress, int64_t took_ns,
                               int64_t now_ns);
+
+/* To be called after each slice, with an `index` that rises when the member writes. Returns true if
+ * the place is to be saved now, for the case of a crash. That takes a write since the last time, or
+ * `damage` in this pass: an idle member leaves its disk alone, and at worst repeats a pass. */
+bool maintenance_scrub_saves(struct maintenance_scrub *p, uint64_t index, bool damage,
+                             int64_t now_ns);
 
 #endif

@@ -77,6 +77,13 @@ static int check_regular(int fd)
     return S_ISFIFO(st.st_mode) || S_ISDIR(st.st_mode) ? E_NOT_REGULAR : 0;
 }
 
+/* A new access time is a write, which the scrubber and the purge would cause on an idle member.
+ * Only the owner may prevent it. */
+static void keep_access_time(int fd)
+{
+    (void)fcntl(fd, F_SETFL, O_NOATIME);
+}
+
 static int disk_open(void *arg, const char *path, unsigned flags, uint32_t mode,
                      struct disk_file **out)
 {
@@ -94,6 +101,7 @@ static int disk_open(void *arg, const char *path, unsigned flags, uint32_t mode,
         alloc_free(&os_heap, f, sizeof *f);
         return rc;
     }
+    if (flags == DISK_READ) keep_access_time(f->fd);
     *out = f;
     return 0;
 }
@@ -403,6 +411,7 @@ static int disk_list(void *arg, const char *path, disk_list_fn fn, void *fn_arg)
     (void)arg;
     DIR *dir = opendir(path);
     if (dir == NULL) return err_from_errno(errno);
+    keep_access_time(dirfd(dir));
     int rc = 0;
     while (rc == 0) {
         errno = 0;

@@ -5,8 +5,7 @@
 #include "scrub/scrub_int.h"
 
 #define SECOND_NS INT64_C(1000000000)
-#define SAVE_NS   (10 * SECOND_NS) /* of progress that a crash may cost */
-#define RETRY_NS  SECOND_NS        /* counts as the time of a slice that has failed */
+#define RETRY_NS  SECOND_NS /* counts as the time of a slice that has failed */
 
 /* Of the progress. The schedule aims at the end of the interval, and the WAL ends before that. */
 enum { STORE_SHARE = 700000, WAL_SHARE = 200000 };
@@ -147,9 +146,6 @@ int scrub_step(struct scrub *s, struct backend_lmdb *store, raft_index synced, s
     }
     if (!s->schedule.running) end_pass(s);
     atomic_store(&s->status.progress, progress);
-    if (!s->schedule.running || now_ns >= s->save_ns) {
-        s->save_ns = now_ns + SAVE_NS;
-        scrub_save(s);
-    }
+    if (maintenance_scrub_saves(&s->schedule, synced, s->dirty, now_ns)) scrub_save(s);
     return rc == E_CORRUPT ? rc : 0;
 }

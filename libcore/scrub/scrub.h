@@ -45,7 +45,6 @@ struct scrub {
     struct scrub_wal_place wal;
     bool dirty; /* this pass has met damage or an error */
     bool wal_dirty;
-    int64_t save_ns; /* when the position is next saved */
 };
 
 /* Initializes `s`, and resumes in `store` at the position that member/scrub records. */

@@ -57,7 +57,7 @@ static uint64_t flags_of(const struct scrub *s)
 
 void scrub_save(struct scrub *s)
 {
-    if (s->save_ns == 0) return; /* there has been no slice */
+    if (!s->schedule.sliced) return;
     const struct disk *d = s->opts.wal->disk;
     const uint64_t v[NUMBERS] = {[BEGAN_S] = (uint64_t)atomic_load(&s->status.began_s),
                                  [CLEAN_S] = (uint64_t)atomic_load(&s->status.clean_s),

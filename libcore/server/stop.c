@@ -332,7 +332,7 @@ bool server__take_down(struct server *s)
         conn_set_free(s->net.io[i].conns);
     v2_shared_free(s->net.limits.v2);
     rpc_hub_free(s->face.member.hub);
-    maintenance_compaction_deinit(&s->control.upkeep.compaction);
+    server__maintenance_stop(s);
     peer_transport_free(s->peers.transport);
     membership_unref(s->peers.joined);
     server__unboot(s);

@@ -103,16 +103,30 @@ static void write_schedule(struct work *w)
     atomic_store(&u->saving, false);
 }
 
-/* A member without history to discard leaves its disk alone. */
+/* Returns true if the schedule is to be written. Without history to discard, it does not matter. */
+static bool encode_schedule(struct server *s, bool stopping)
+{
+    struct upkeep *u = &s->control.upkeep;
+    if (u->compaction.retention == 0 || atomic_load(&u->saving)) return false;
+    const int64_t rev = mvcc_revision(s->mvcc);
+    return mvcc_compacted(s->mvcc) != rev &&
+           (stopping || maintenance_compaction_save_due(&u->compaction, rev, now_ns(s))) &&
+           maintenance_compaction_save(&u->compaction, rev, now_ns(s));
+}
+
 static void save_schedule(struct server *s)
 {
     struct upkeep *u = &s->control.upkeep;
-    if (u->compaction.retention == 0 || atomic_load(&u->saving)) return;
-    if (mvcc_compacted(s->mvcc) == mvcc_revision(s->mvcc)) return;
-    if (!maintenance_compaction_save(&u->compaction, now_ns(s))) return;
+    if (!encode_schedule(s, false)) return;
     atomic_store(&u->saving, true);
     u->save.run = write_schedule;
     workers_put(s->workers, &u->save);
+}
+
+void server__maintenance_stop(struct server *s)
+{
+    if (encode_schedule(s, true)) write_schedule(&s->control.upkeep.save);
+    maintenance_compaction_deinit(&s->control.upkeep.compaction);
 }
 
 /* Continues the saved schedule if there is a usable one, and otherwise begins a new one. */

@@ -57,6 +57,8 @@ struct archiver {
 int server__maintenance_start(struct server *s, struct errmsg *em);
 /* Defragments or clears the member's alarm, if that is due. Control loop, at each tick. */
 void server__maintenance_tick(struct server *s);
+/* Saves the schedule of compactions, and frees it. When no other thread runs. */
+void server__maintenance_stop(struct server *s);
 /* Before anything runs. Errors: as backend_lmdb_compact(). */
 int server__boot_defragment(struct server *s, struct errmsg *em);
 

@@ -139,7 +139,8 @@ static void run_and_die(struct member *m, int64_t seconds, int64_t kept)
             assert_true(at == 0 || m->rev - at >= kept);
             assert_int_equal(maintenance_compaction_note(&m->a, m->rev, now), 0);
         }
-        if (!maintenance_compaction_save(&m->a, now)) continue;
+        if (!maintenance_compaction_save_due(&m->a, m->rev, now)) continue;
+        assert_true(maintenance_compaction_save(&m->a, m->rev, now));
         m->file_bytes = m->a.saved.len;
         assert_true(m->file_bytes <= maintenance_compaction_saved_bytes_max(&m->a));
         memcpy(m->file, m->a.saved.data, m->file_bytes);
@@ -160,6 +161,31 @@ static void restarts_neither_stop_compaction_nor_shorten_the_history(void **stat
         assert_true(m.rev - m.compacted < 3 * 3600);
         test_heap_check_empty(&m.heap);
     }
+}
+
+/* Returns the number of saves in that hour of a member's life. */
+static int saves_in_hour(struct member *m, int64_t hour, int64_t writes_per_s)
+{
+    int saves = 0;
+    for (int64_t now = hour * HOUR; now < (hour + 1) * HOUR; now += SECOND) {
+        m->rev += writes_per_s;
+        if (maintenance_compaction_save_due(&m->a, m->rev, now))
+            saves += maintenance_compaction_save(&m->a, m->rev, now);
+    }
+    return saves;
+}
+
+static void saves_become_rare_and_end_with_the_writes(void **state)
+{
+    struct member m = {.rev = 50};
+    test_heap_init(&m.heap);
+    start(&m, MAINTENANCE_PERIODIC, HOUR);
+    assert_int_equal(saves_in_hour(&m, 0, 0), 2);
+    assert_int_equal(saves_in_hour(&m, 1, 1), 10);
+    assert_int_equal(saves_in_hour(&m, 2, 0), 1);
+    assert_int_equal(saves_in_hour(&m, 3, 0), 0);
+    maintenance_compaction_deinit(&m.a);
+    test_heap_check_empty(&m.heap);
 }
 
 static int resume(struct member *m, int64_t retention, size_t bytes, int64_t rev)
@@ -199,6 +225,7 @@ int main(void)
         cmocka_unit_test(what_failed_is_tried_again_soon),
         cmocka_unit_test(by_revision_the_newest_stay),
         cmocka_unit_test(restarts_neither_stop_compaction_nor_shorten_the_history),
+        cmocka_unit_test(saves_become_rare_and_end_with_the_writes),
         cmocka_unit_test(only_a_whole_schedule_of_the_same_settings_is_resumed),
     };
     return cmocka_run_group_tests_name("maintenance: compaction", tests, NULL, NULL);

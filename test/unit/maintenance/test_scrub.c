@@ -58,12 +58,38 @@ static void a_late_pass_catches_up_and_leaves_the_disk_mostly_idle(void **state)
     assert_int_equal(run(&p, 10, 111, SECOND), (60 + 100 * 10 + 1) * SECOND);
 }
 
+/* Returns the number of saves in a pass of an hour, with a slice every ten seconds. */
+static int saves_of_pass(uint64_t writes_per_slice, bool damage)
+{
+    enum { SLICES = 360 };
+    struct maintenance_scrub p;
+    int saves = 0;
+    maintenance_scrub_init(&p, HOUR, NEVER, 0);
+    for (uint64_t i = 1; i <= SLICES; i++) {
+        const int64_t now_ns = p.due_ns;
+        (void)maintenance_scrub_begin(&p, now_ns);
+        maintenance_scrub_sliced(&p, (uint32_t)(i * MAINTENANCE_SCRUB_WHOLE / SLICES), 0, now_ns);
+        const bool saved = maintenance_scrub_saves(&p, 7 + i * writes_per_slice, damage, now_ns);
+        if (i == SLICES) assert_int_equal(saved, saves > 0);
+        saves += saved;
+    }
+    return saves;
+}
+
+static void the_place_is_saved_rarely_and_only_after_writes_or_damage(void **state)
+{
+    assert_int_equal(saves_of_pass(0, false), 0);
+    assert_in_range(saves_of_pass(1, false), 10, 20);
+    assert_in_range(saves_of_pass(0, true), 10, 20);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_large_store_takes_the_interval),
         cmocka_unit_test(a_small_store_is_done_sooner_and_then_waits),
         cmocka_unit_test(a_restart_neither_repeats_a_pass_nor_delays_the_next),
+        cmocka_unit_test(the_place_is_saved_rarely_and_only_after_writes_or_damage),
         cmocka_unit_test(a_late_pass_catches_up_and_leaves_the_disk_mostly_idle)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -218,6 +218,34 @@ static void direct_writes_mix_with_cached_reads_and_writes(void **state)
     d->close(NULL, f);
 }
 
+static int ignore_name(void *arg, const char *name)
+{
+    return 0;
+}
+
+static void reading_changes_no_access_time(void **state)
+{
+    const struct disk *d = os_disk();
+    const struct timespec old[2] = {{.tv_sec = 1}, {.tv_sec = 2}};
+    char path[sizeof dir.path + 2];
+    struct disk_file *f;
+    struct stat st;
+    size_t got;
+    char byte;
+    (void)snprintf(path, sizeof path, "%s/f", dir.path);
+    assert_int_equal(d->open(d->arg, path, DISK_WRITE | DISK_CREATE, 0600, &f), 0);
+    assert_int_equal(d->write(d->arg, f, 0, bytes_str("x")), 0);
+    d->close(d->arg, f);
+    assert_int_equal(utimensat(AT_FDCWD, path, old, 0), 0);
+    assert_int_equal(utimensat(AT_FDCWD, dir.path, old, 0), 0);
+    assert_int_equal(d->open(d->arg, path, DISK_READ, 0, &f), 0);
+    assert_int_equal(d->read(d->arg, f, 0, &byte, 1, &got), 0);
+    d->close(d->arg, f);
+    assert_int_equal(d->list(d->arg, dir.path, ignore_name, NULL), 0);
+    assert_true(stat(path, &st) == 0 && st.st_atime == 1);
+    assert_true(stat(dir.path, &st) == 0 && st.st_atime == 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -228,6 +256,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(keeps_contract_names, setup, teardown),
         cmocka_unit_test_setup_teardown(keeps_contract_list, setup, teardown),
         cmocka_unit_test_setup_teardown(descriptors_are_not_inherited, setup, teardown),
+        cmocka_unit_test_setup_teardown(reading_changes_no_access_time, setup, teardown),
         cmocka_unit_test_setup_teardown(a_mode_can_be_exact, setup, teardown),
         cmocka_unit_test_setup_teardown(only_what_nobody_can_read_is_shrunk, setup, teardown),
         cmocka_unit_test_setup_teardown(direct_writes_mix_with_cached_reads_and_writes, setup,
