@@ -6,8 +6,12 @@
  * device the same bytes, so a power loss leaves the same states: each sector is old or new, and
  * both have all that was synced.
  *
- * While `direct` is set, `blocks` starts with the file's last partial block, and `buffer` points to
- * its end. A write through the page cache clears it, but leaves the zeros beyond it usable. */
+ * Records that no sync follows go to the page cache instead, and so does the next batch, which then
+ * takes them to the device in the same request. Those writes cover whole pages, because the kernel
+ * would first read a partial one from the device.
+ *
+ * While `direct` is set, `blocks` starts with the file's last partial page, and `buffer` points to
+ * its end. A write of other bytes clears it, but leaves the zeros beyond it usable. */
 #include "base/assert.h"
 #include "base/err.h"
 #include "base/err_kind.h"
@@ -29,10 +33,15 @@ enum {
 
 _Static_assert((int)DISK_PAGE_BYTES == WAL__PAGE_BYTES, "the buffer is aligned for any block");
 
-static uint64_t block_end(const struct wal *w, uint64_t offset)
+static size_t unit_bytes(const struct wal *w)
 {
     ASSERT(w->block_bytes > 0);
-    return (offset + w->block_bytes - 1) / w->block_bytes * w->block_bytes;
+    return w->cached ? WAL__PAGE_BYTES : w->block_bytes;
+}
+
+static uint64_t block_end(const struct wal *w, uint64_t offset)
+{
+    return (offset + unit_bytes(w) - 1) / unit_bytes(w) * unit_bytes(w);
 }
 
 bool wal__is_direct(const struct wal *w)
@@ -43,16 +52,17 @@ bool wal__is_direct(const struct wal *w)
 int wal__write_direct(struct wal *w)
 {
     const struct disk *d = w->o.disk;
-    const size_t repeated = (size_t)(w->buffer - w->blocks);
-    const size_t used = repeated + w->buffered;
-    const size_t bytes = (size_t)block_end(w, used);
-    ASSERT(repeated == w->offset % w->block_bytes);
-    ASSERT(w->blocks + bytes <= w->memory + WAL__MEMORY_BYTES);
-    memset(w->blocks + used, 0, bytes - used);
-    int rc = d->write_direct(d->arg, wal__tail(w)->file, w->offset - repeated,
-                             bytes_of(w->blocks, bytes));
+    const size_t kept = (size_t)(w->buffer - w->blocks);
+    const size_t used = kept + w->buffered;
+    const size_t from = kept - kept % unit_bytes(w);
+    const size_t to = (size_t)block_end(w, used);
+    ASSERT(kept == w->offset % WAL__PAGE_BYTES);
+    ASSERT(w->blocks + to <= w->memory + WAL__MEMORY_BYTES);
+    memset(w->blocks + used, 0, to - used);
+    int rc = (w->cached ? d->write : d->write_direct)(
+        d->arg, wal__tail(w)->file, w->offset - kept + from, bytes_of(w->blocks + from, to - from));
     if (rc < 0) return rc;
-    const size_t partial = used % w->block_bytes;
+    const size_t partial = used % WAL__PAGE_BYTES;
     memmove(w->blocks, w->blocks + used - partial, partial);
     w->buffer = w->blocks + partial;
     return 0;
@@ -106,7 +116,7 @@ static int write_zeros(struct wal *w, uint64_t from, size_t bytes)
     return d->write_direct(d->arg, wal__tail(w)->file, from, bytes_of(zeros, bytes));
 }
 
-/* Reads the last partial block. Returns false if the segment gets no direct writes. */
+/* Reads the last partial page. Returns false if the segment gets no direct writes. */
 static bool begin_direct(struct wal *w)
 {
     const struct disk *d = w->o.disk;
@@ -114,7 +124,7 @@ static bool begin_direct(struct wal *w)
     w->block_bytes = d->direct_block(d->arg, f);
     ASSERT(w->block_bytes <= WAL__PAGE_BYTES);
     if (w->block_bytes == 0) return false;
-    const size_t partial = (size_t)(w->offset % w->block_bytes);
+    const size_t partial = (size_t)(w->offset % WAL__PAGE_BYTES);
     size_t got = 0;
     w->buffer = w->blocks + partial;
     return d->read(d->arg, f, w->offset - partial, w->blocks, partial, &got) == 0 && got == partial;

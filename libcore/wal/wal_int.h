@@ -162,6 +162,7 @@ struct wal {
     uint64_t zeroed;       /* the end of the zeros that were written ahead, or 0 */
     size_t block_bytes;    /* of direct writes */
     bool direct;           /* the buffer is ready for them (wal_direct.c) */
+    bool cached;           /* the page cache has records that are waiting for a sync */
     bool sync_due;         /* see wal_sync_due() */
     bool unsynced;         /* something was handed to the disk or the buffer since the last sync */
     bool put_off;          /* there was no room for the next segment */

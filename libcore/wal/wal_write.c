@@ -355,19 +355,21 @@ bool wal_sync_due(const struct wal *w)
 int wal_flush(struct wal *w, struct errmsg *em)
 {
     int rc = usable(w, em);
+    w->cached |= w->buffered > 0;
     return rc < 0 ? rc : wal__flush(w, em);
 }
 
 int wal_sync(struct wal *w, struct errmsg *em)
 {
-    int rc = wal_flush(w, em);
+    int rc = usable(w, em);
+    if (rc == 0) rc = wal__flush(w, em);
     if (rc < 0) return rc;
     if (w->unsynced && !w->o.unsafe_no_sync) {
         rc = w->o.disk->datasync(w->o.disk->arg, wal__tail(w)->file);
         if (rc < 0) return wal__fail(w, rc, "sync", em);
     }
     if (w->unsynced) wal__note_batch(w);
-    w->unsynced = false;
+    w->unsynced = w->cached = false;
     w->sync_due = false;
     return 0;
 }

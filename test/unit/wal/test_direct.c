@@ -98,6 +98,32 @@ static void a_large_batch_leaves_the_zeros_beyond_it_usable(void **state)
     writer_close(w);
 }
 
+/* Writes a new commit index, as a member does when no entry has followed. */
+static void rest(struct writer w)
+{
+    const struct raft_hard_state state = {1, 1, wal_last_index(w.wal)};
+    assert_int_equal(wal_save(w.wal, &state, NULL, 0, NULL), 0);
+    assert_int_equal(wal_flush(w.wal, NULL), 0);
+}
+
+static void records_without_a_sync_share_whole_cached_pages_with_the_next_batch(void **state)
+{
+    struct writer w = writer_open(512, false);
+    append(w, 1, 100);
+    const size_t first = simdisk_op_count(w.disk);
+    const size_t direct = simdisk_direct_count(w.disk);
+    rest(w);
+    append(w, 1, SMALL_BYTES + 1000);
+    assert_int_equal(simdisk_direct_count(w.disk), direct);
+    for (size_t i = 0; i < 2; i++) {
+        assert_int_equal(simdisk_op(w.disk, first + i).offset, 0);
+        assert_int_equal(simdisk_op(w.disk, first + i).data.len, (i + 1) * DISK_PAGE_BYTES);
+    }
+    assert_int_equal(append(w, 1, 100), 1);
+    assert_int_equal(simdisk_op(w.disk, simdisk_op_count(w.disk) - 2).data.len, 2 * 512);
+    writer_close(w);
+}
+
 static void the_size_of_the_last_batch_is_known_with_and_without_syncs(void **state)
 {
     for (int no_sync = 0; no_sync < 2; no_sync++) {
@@ -148,6 +174,7 @@ static uint8_t *random_segment(size_t block_bytes, uint64_t seed, size_t *len)
         if (prng_below(&dice, 20) == 0) wal_shrink(w.wal, prng_below(&dice, 20000));
         assert_int_equal(wal_reserve(w.wal, bytes, 1, NULL), 0);
         append(w, 1, bytes);
+        if (prng_below(&dice, 4) == 0) rest(w);
     }
     assert_int_equal(simdisk_direct_count(w.disk) > 50, block_bytes != 0);
     uint8_t *content = simdisk_get_file(w.disk, SEGMENT, len);
@@ -176,6 +203,7 @@ int main(void)
         cmocka_unit_test(large_batches_use_the_page_cache_until_small_ones_return),
         cmocka_unit_test(a_slow_disk_gets_zeros_for_larger_batches_in_few_writes),
         cmocka_unit_test(a_large_batch_leaves_the_zeros_beyond_it_usable),
+        cmocka_unit_test(records_without_a_sync_share_whole_cached_pages_with_the_next_batch),
         cmocka_unit_test(the_size_of_the_last_batch_is_known_with_and_without_syncs),
         cmocka_unit_test(nothing_is_direct_without_syncs),
         cmocka_unit_test(zeros_that_find_no_space_are_left_out),
