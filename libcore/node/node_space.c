@@ -11,6 +11,8 @@ enum {
 
 #define MARGIN_BYTES        NODE_MIB /* for branch pages, the free list and .snap files */
 #define TOMBSTONE_BYTES_MAX (256 * NODE_MIB)
+/* With less, a member whose disk has no space for a whole segment would turn frugal. */
+#define WAL_ROOM_BYTES_MIN (NODE_FRUGAL_SEGMENT_BYTES + NODE_MIB)
 /* Members with the same data differ by a WAL segment that only some have prepared, and by what is
  * in flight. */
 #define AMPLE_BYTES (80 * NODE_MIB)
@@ -56,6 +58,14 @@ bool node_space_ample(const struct node_space_facts *f)
 bool node_space_takes_snapshot(const struct node_space_facts *f, int64_t bytes)
 {
     return node_space_store_room(f) > bytes + MARGIN_BYTES;
+}
+
+/* The WAL keeps as much ahead as the member holds. So a young member is small, a busy one has many
+ * idle moments to grow in, and on a full disk the WAL can give way to a copy of the store. */
+bool node_space_wal_grows(const struct node_space_facts *f, int64_t written_bytes, bool idle)
+{
+    ASSERT(written_bytes >= 0);
+    return f->wal_room < WAL_ROOM_BYTES_MIN || (idle && f->wal_room < f->store + written_bytes);
 }
 
 bool node_space_affords_segment(const struct node_space_facts *f, int64_t segment_bytes)

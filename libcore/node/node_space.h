@@ -51,6 +51,10 @@ bool node_space_ample(const struct node_space_facts *f);
 /* Returns true if a received snapshot of `bytes` fits beside the reserves. */
 bool node_space_takes_snapshot(const struct node_space_facts *f, int64_t bytes);
 
+/* Returns true if the WAL, which has had `written_bytes` in all, should allocate more. Unless the
+ * member is `idle`, a write would wait for that. */
+bool node_space_wal_grows(const struct node_space_facts *f, int64_t written_bytes, bool idle);
+
 /* Returns true if a WAL segment of `segment_bytes` leaves the store room to grow. */
 bool node_space_affords_segment(const struct node_space_facts *f, int64_t segment_bytes);
 

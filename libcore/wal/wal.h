@@ -24,6 +24,8 @@
 
 /* A segment's preallocated length, as upstream: decimal, not 64 MiB. */
 #define WAL_SEGMENT_BYTES 64000000
+/* The first segment is allocated in steps of this size. */
+#define WAL_STEP_BYTES 8000000
 /* Entries that one restart may hold in memory: 10,000 of the largest default request. */
 #define WAL_CONTENTS_BYTES_MAX ((uint64_t)16 * 1024 * 1024 * 1024)
 /* Of entries that are applied already, about this much is kept when the WAL is read. */
@@ -72,7 +74,8 @@ struct wal;
 struct wal_contents; /* wal/wal_read.h */
 
 /* Creates a WAL inside `dir`, which is created (0700) if it is absent. The first segment holds the
- * records crc(0), metadata, snapshot (0,0), and gets its name when it is durable.
+ * records crc(0), metadata, snapshot (0,0), and gets its name when it is durable. It has space for
+ * WAL_STEP_BYTES; see wal_extend().
  *
  * Owner:   borrows metadata; gives `*out` (wal_close()).
  * Errors:  E_EXIST `dir` has segments, or a visible file other than lost+found and leftovers of a
@@ -153,6 +156,12 @@ int wal_zero_ahead(struct wal *w, bool slow, struct errmsg *em);
 /* Makes sure that records with `data_bytes` in all, `record_count` of them, can be written without
  * more disk space. Errors: E_NOSPACE and others of the disk; `w` is as before. */
 int wal_reserve(struct wal *w, uint64_t data_bytes, size_t record_count, struct errmsg *em);
+
+/* Returns what wal_extend() would allocate: up to WAL_STEP_BYTES, or 0 if the current segment has
+ * its whole length or preallocation is limited. */
+uint64_t wal_extension_bytes(const struct wal *w);
+/* Allocates that much more of the current segment, between two batches. Errors: as wal_reserve(). */
+int wal_extend(struct wal *w, struct errmsg *em);
 
 /* Bytes that are allocated and not written yet, in the current segment and in the next. */
 uint64_t wal_room(const struct wal *w);

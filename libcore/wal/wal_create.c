@@ -72,11 +72,11 @@ static int write_first_segment(struct wal *w, const char *path, struct errmsg *e
     struct wal__segment s = {0};
     wal__name_format(0, 0, s.name);
     int rc = wal__segments_reserve(&w->segs);
-    if (rc == 0)
-        rc = wal__make_segment(&w->o, w->dir.text, path, wal__segment_bytes(&w->o), &s.file, em);
+    const uint64_t bytes = wal_extension_bytes(w);
+    if (rc == 0) rc = wal__make_segment(&w->o, w->dir.text, path, bytes, &s.file, em);
     if (rc < 0) return rc;
     w->segs.v[w->segs.count++] = s;
-    w->allocated = wal__segment_bytes(&w->o);
+    w->allocated = bytes;
     rc = wal__put_head(w, em);
     if (rc == 0) rc = wal_save_snapshot(w, (struct wal_snapshot){0, 0}, NULL, em);
     return rc < 0 ? rc : wal_sync(w, em);

@@ -199,20 +199,36 @@ static int window_at(struct wal_reader *r, size_t need, const uint8_t **out, str
 
 /* ---- records ---------------------------------------------------------------------------------------- */
 
+static uint64_t bytes_left(const struct wal_reader *r)
+{
+    return r->size_bytes > r->offset ? r->size_bytes - r->offset : 0;
+}
+
+/* A writer lengthens its segment, so a record may end beyond the size that was read before. */
+static int expect_bytes(struct wal_reader *r, uint64_t bytes, struct errmsg *em)
+{
+    if (bytes <= bytes_left(r)) return 0;
+    r->sized = false;
+    return file_ready(r, em);
+}
+
 /* The frame at r->offset. E_NOTFOUND: no more in this file. */
 static int frame_next(struct wal_reader *r, struct wal__frame *out, struct errmsg *em)
 {
-    uint64_t left = r->size_bytes > r->offset ? r->size_bytes - r->offset : 0;
-    if (left == 0) return E_NOTFOUND;
-    if (left < WAL__FRAME_BYTES) return say(em, E_EOF, r, err_text(E_EOF));
+    int rc = expect_bytes(r, WAL__FRAME_BYTES, em);
+    if (rc < 0) return rc;
+    if (bytes_left(r) == 0) return E_NOTFOUND;
+    if (bytes_left(r) < WAL__FRAME_BYTES) return say(em, E_EOF, r, err_text(E_EOF));
     const uint8_t *p;
-    int rc = window_at(r, WAL__FRAME_BYTES, &p, em);
+    rc = window_at(r, WAL__FRAME_BYTES, &p, em);
     if (rc < 0) return rc;
     uint64_t word = endian_load_le64(p);
     if (word == 0) return E_NOTFOUND;
     struct wal__frame f = wal__frame_decode(word);
-    if (f.record_bytes + f.pad_bytes > left - WAL__FRAME_BYTES)
-        return say(em, E_EOF, r, err_text(E_EOF));
+    const uint64_t bytes = WAL__FRAME_BYTES + f.record_bytes + f.pad_bytes;
+    rc = expect_bytes(r, bytes, em);
+    if (rc < 0) return rc;
+    if (bytes > bytes_left(r)) return say(em, E_EOF, r, err_text(E_EOF));
     if (f.record_bytes > RECORD_BYTES_MAX) return say(em, E_TOOBIG, r, "record is too large");
     *out = f;
     return 0;

@@ -81,17 +81,35 @@ static uint64_t tail_room(const struct wal *w)
     return w->allocated > wal_offset(w) ? w->allocated - wal_offset(w) : 0;
 }
 
-int wal_reserve(struct wal *w, uint64_t data_bytes, size_t record_count, struct errmsg *em)
+static int allocate(struct wal *w, uint64_t end, struct errmsg *em)
 {
     const struct disk *d = w->o.disk;
-    uint64_t bytes = data_bytes + record_count * RECORD_OVERHEAD_BYTES;
-    if (bytes <= tail_room(w)) return 0;
-    uint64_t end = wal_offset(w) + bytes;
-    if (!wal__lacks_space(&w->o, w->dir.text, end - w->allocated + GROW_BYTES)) end += GROW_BYTES;
+    ASSERT(end >= w->allocated);
     int rc = d->allocate(d->arg, wal__tail(w)->file, end);
     if (rc < 0) return wal_fs_fail(em, rc, "extend the WAL in", w->dir.text);
     w->allocated = end;
     return 0;
+}
+
+int wal_reserve(struct wal *w, uint64_t data_bytes, size_t record_count, struct errmsg *em)
+{
+    uint64_t bytes = data_bytes + record_count * RECORD_OVERHEAD_BYTES;
+    if (bytes <= tail_room(w)) return 0;
+    uint64_t end = wal_offset(w) + bytes;
+    if (!wal__lacks_space(&w->o, w->dir.text, end - w->allocated + GROW_BYTES)) end += GROW_BYTES;
+    return allocate(w, end, em);
+}
+
+uint64_t wal_extension_bytes(const struct wal *w)
+{
+    const uint64_t whole = wal__segment_bytes(&w->o);
+    if (w->next_limit != 0 || w->allocated >= whole) return 0;
+    return whole - w->allocated < WAL_STEP_BYTES ? whole - w->allocated : WAL_STEP_BYTES;
+}
+
+int wal_extend(struct wal *w, struct errmsg *em)
+{
+    return allocate(w, w->allocated + wal_extension_bytes(w), em);
 }
 
 uint64_t wal_room(const struct wal *w)

@@ -221,13 +221,18 @@ static void tend_ballast(struct server *s, const struct node_space_facts *v)
     if (possible > held) (void)resize_ballast(s, possible);
 }
 
-static void tend_wal(struct server *s, const struct node_space_facts *v)
+static void tend_wal(struct server *s, const struct node_space_facts *v, bool idle)
 {
     struct wal *w = s->wal.writer.wal;
-    if (wal_has_next(w)) return;
-    bool wanted = atomic_load(&s->space.frugal) ? wal_room(w) < NODE_FRUGAL_SEGMENT_BYTES
-                                                : node_space_affords_segment(v, WAL_SEGMENT_BYTES);
-    if (wanted) (void)wal_prepare_next(w, NULL);
+    if (atomic_load(&s->space.frugal)) {
+        if (idle && wal_room(w) < NODE_FRUGAL_SEGMENT_BYTES) (void)wal_prepare_next(w, NULL);
+        return;
+    }
+    const uint64_t written = wal_segment_seq(w) * WAL_SEGMENT_BYTES + wal_offset(w);
+    const int64_t step = (int64_t)wal_extension_bytes(w);
+    if (node_space_wal_grows(v, (int64_t)written, idle) &&
+        node_space_affords_segment(v, step > 0 ? step : WAL_SEGMENT_BYTES))
+        (void)(step > 0 ? wal_extend(w, NULL) : wal_prepare_next(w, NULL));
 }
 
 /* A snapshot lets the older segments go. Its commit also clears entries that changed nothing from
@@ -285,7 +290,7 @@ int server__space_tend(struct server *s, bool idle, struct errmsg *em)
         if (rc < 0) return rc;
         if (!sp->lent && !atomic_load(&sp->store_short)) {
             if (!ballast_may_block(s)) tend_ballast(s, &v);
-            if (idle) tend_wal(s, &v);
+            tend_wal(s, &v, idle);
         }
         note_wal_room(s);
     }

@@ -75,6 +75,24 @@ static void what_does_not_fit_raises_the_alarm_only_without_consent(void **state
     assert_int_equal(node_space_admit(&g), NODE_ADMIT_ALARM);
 }
 
+static void the_wal_keeps_as_much_ahead_as_the_member_holds(void **state)
+{
+    struct node_space_facts f = one_disk(1000, 7);
+    assert_false(node_space_wal_grows(&f, NODE_MIB, true));
+    f.store = 7 * NODE_MIB;
+    assert_true(node_space_wal_grows(&f, NODE_MIB, true));
+    f = one_disk(1000, 61);
+    assert_true(node_space_wal_grows(&f, SEGMENT, true));
+}
+
+static void a_write_waits_for_an_allocation_only_if_the_wal_would_soon_end(void **state)
+{
+    struct node_space_facts f = one_disk(1000, 5);
+    assert_false(node_space_wal_grows(&f, SEGMENT, false));
+    f.wal_room--;
+    assert_true(node_space_wal_grows(&f, 0, false));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -83,6 +101,8 @@ int main(void)
         cmocka_unit_test(a_disk_is_not_ample_while_its_twin_is_low),
         cmocka_unit_test(only_a_long_segment_on_the_stores_small_disk_is_shortened),
         cmocka_unit_test(a_member_is_frugal_from_a_shortage_until_there_is_plenty),
+        cmocka_unit_test(the_wal_keeps_as_much_ahead_as_the_member_holds),
+        cmocka_unit_test(a_write_waits_for_an_allocation_only_if_the_wal_would_soon_end),
         cmocka_unit_test(what_does_not_fit_raises_the_alarm_only_without_consent),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

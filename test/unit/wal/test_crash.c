@@ -217,6 +217,24 @@ static void step_prepare(struct run *r)
     if (r->rc < 0) r->log = NULL;
 }
 
+static void step_flush(struct run *r)
+{
+    if (r->rc == 0) r->rc = wal_flush(r->log, NULL);
+}
+
+/* Leaves a segment whose durable length ends within the next records, as the first one's does. */
+static void step_grow(struct run *r)
+{
+    if (r->rc < 0) return;
+    wal_shrink(r->log, 600);
+    step_save(r, 2, 1, 10);
+    step_sync(r);
+    if (r->rc < 0) return;
+    r->rc = wal_extend(r->log, NULL);
+    if (r->rc < 0) wal_abandon(r->log); /* as in step_prepare() */
+    if (r->rc < 0) r->log = NULL;
+}
+
 static void step_reopen(struct run *r, raft_index index, raft_term term)
 {
     struct errmsg em;
@@ -245,6 +263,7 @@ static void run_all(struct run *r)
     step_create(r);
     step_save(r, 1, 1, 40);
     step_sync(r);
+    step_grow(r);
     step_save(r, 2, 1, 0);
     step_save(r, 2, 2, 700);
     step_sync(r);
@@ -254,6 +273,7 @@ static void run_all(struct run *r)
     step_save(r, 2, 1, 30); /* is cut here */
     step_sync(r);
     step_save(r, 2, 0, 0); /* a commit index alone: not synced */
+    step_flush(r);
     r->next = r->rc == 0 ? r->next - 1 : r->next;
     step_save(r, 3, 2, 900); /* overwrites the last entry */
     step_sync(r);

@@ -546,6 +546,28 @@ static void test_following_a_log_that_grows(void **state)
     wal_reader_close(r);
 }
 
+/* The reader has seen the old length, and has not come to its end. */
+static void test_a_record_beyond_the_old_length_is_not_torn(void **state)
+{
+    struct world *w = *state;
+    struct wal_reader *r;
+    struct wal_view v;
+    const struct disk *d = w->o.disk;
+    struct disk_file *f;
+    put_first_head(w);
+    put_entry(w, 1, 1, 500);
+    simdisk_put_file(w->disk, SEG0, bytes_of(w->file.data, w->file.len - 100));
+    assert_int_equal(wal_reader_open_all(&w->o, DIR, &r, NULL), 0);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(wal_reader_next(r, &v, NULL), 0);
+    assert_int_equal(d->open(d->arg, SEG0, DISK_WRITE, 0, &f), 0);
+    assert_int_equal(d->write(d->arg, f, 0, buf_bytes(&w->file)), 0);
+    assert_int_equal(wal_reader_next(r, &v, NULL), 0);
+    assert_int_equal(v.end_offset, w->file.len);
+    d->close(d->arg, f);
+    wal_reader_close(r);
+}
+
 /* Many records over many windows, with sizes that meet every alignment. */
 static void test_window_is_refilled(void **state)
 {
@@ -625,6 +647,7 @@ int main(void)
         TEST(test_reader_may_start_at_any_segment),
         TEST(test_reading_goes_on_behind_a_wrong_crc),
         TEST(test_following_a_log_that_grows),
+        TEST(test_a_record_beyond_the_old_length_is_not_torn),
         TEST(test_window_is_refilled),
         TEST(test_memory_fails),
     };

@@ -105,7 +105,7 @@ static void test_modes_and_lengths(void **state)
     assert_int_equal(rc, 0);
     assert_int_equal(w->o.disk->stat(w->o.disk->arg, segment.text, &st), 0);
     assert_int_equal(st.mode & 0777, 0600);
-    assert_int_equal(st.size_bytes, WAL_SEGMENT_BYTES);
+    assert_int_equal(st.size_bytes, WAL_STEP_BYTES);
     assert_int_equal(wal_close(log, &w->em), 0);
 }
 

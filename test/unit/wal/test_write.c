@@ -149,12 +149,18 @@ static void test_new_log(void **state)
     assert_false(wal_sync_due(w->log));
 }
 
-static void test_default_segment_is_64_million_bytes(void **state)
+static void test_first_segment_grows_to_64_million_bytes(void **state)
 {
     struct world *w = *state;
     w->o.segment_bytes = 0;
     create(w);
+    for (uint64_t bytes = 8000000; bytes < 64000000; bytes += 8000000) {
+        assert_int_equal(size_of(w, SEG0), bytes);
+        assert_int_equal(wal_room(w->log), bytes - wal_offset(w->log));
+        assert_int_equal(wal_extend(w->log, NULL), 0);
+    }
     assert_int_equal(size_of(w, SEG0), 64000000);
+    assert_int_equal(wal_extension_bytes(w->log), 0);
 }
 
 static void test_creation_over_a_log_is_refused(void **state)
@@ -601,7 +607,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_new_log),
-        TEST(test_default_segment_is_64_million_bytes),
+        TEST(test_first_segment_grows_to_64_million_bytes),
         TEST(test_creation_over_a_log_is_refused),
         TEST(test_leftovers_give_way_to_a_new_log),
         TEST(test_a_folder_in_the_place_of_the_log_stays),

@@ -6,6 +6,7 @@ import os
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from bad_disk import fault, with_shim
 from disks import (MB, NO_SPACE, content, fill, fill_under, free_bytes, logged, member_on, revision,
@@ -156,6 +157,29 @@ def another_program_fills_the_disk(folder, kind, leave_kb):
             raw.delete("old")
         fill_under(member, path, leave_kb * 1024)
         back_up_and_recover(folder, member, keys + put_until_refused(member, size, 4), size)
+
+
+def another_program_fills_the_disk_of_a_young_member(folder, kind):
+    with volume(folder, kind, SMALL_VOLUME_MB.get(kind, 160)) as path:
+        member = member_on(folder, path).start()
+        keys = [f"a{i:03}" for i in range(10)]
+        for key in keys:
+            member.ctl("put", key, value_of(key, 100000))
+        fill_under(member, path)
+        back_up_and_recover(folder, member, keys + put_until_refused(member, 100000, 4), 100000)
+
+
+def a_young_member_fits_into_32_mb(folder):
+    """The WAL thread tends its space before it takes the next write."""
+    member = Member(folder).start()
+    for value in "12":
+        member.ctl("put", "a", value)
+    used = sum(file.stat().st_blocks for file in Path(member.data).rglob("*")) * 512
+    expect(used <= 32000000, True, f"{used} bytes")
+    (segment,) = Path(member.data, "member/wal").iterdir()
+    with Raw(member.endpoint) as raw:
+        expect({raw.put("a", bytes(MB)).code for _ in range(5)}, {0})
+    until(lambda: segment.stat().st_size >= 16000000, "a segment that grows before it is full")
 
 
 def another_program_fills_the_disk_during_an_import(folder):
@@ -417,7 +441,8 @@ def puts_that_have_timed_out_still_count(folder):
         until(lambda: member.ctl("del", "k0", check=False).returncode == 0, "a deletion")
 
 
-CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once]
+CASES = [a_full_quota_is_recovered_by_the_documented_steps, a_compaction_is_logged_once,
+         a_young_member_fits_into_32_mb]
 LONG = [
     *((writes_fill_the_disk, "tmpfs", mb, 100000, 16) for mb in (90, 120, 145, 170, 200, 230, 300)),
     (writes_fill_the_disk, "tmpfs", 170, 1400000, 32),
@@ -428,6 +453,7 @@ LONG = [
     *((another_program_fills_the_disk, "tmpfs", kb) for kb in (0, 64, 1000, 3000, 10000, 30000)),
     *((another_program_fills_the_disk, kind, 0) for kind in ("ext3", "ext4")),
     *((another_program_fills_the_disk, kind, 0) for kind in SMALL_VOLUME_MB),
+    *((another_program_fills_the_disk_of_a_young_member, kind) for kind in ("tmpfs", "ext4")),
     *((writes_fill_the_disk, kind, 320, 100000, 16) for kind in SMALL_VOLUME_MB),
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
     btrfs_copies_only_backups_on_write,

@@ -111,8 +111,9 @@ def one_of_three_with_jwts_gives_a_backup_for_a_password(folder):
 
 def a_later_segment_of_a_separate_wal_counts(folder):
     m = Member(folder, f"--wal-dir={folder}/wal").start()
+    put_all(m, {f"/{n}": noise(1000000) for n in range(40)}, "--batch=1")
     os.unlink(until(lambda: glob.glob(f"{folder}/wal/*.tmp"), "the prepared segment")[0])
-    put_all(m, {f"/{n}": noise(1000000) for n in range(70)}, "--batch=1")
+    put_all(m, {f"/{n}": noise(1000000) for n in range(40, 70)}, "--batch=1")
     _, newest = sorted(glob.glob(f"{folder}/wal/*.wal"))
     os.rename(newest, f"{folder}/away")
     expect_gone(m)
