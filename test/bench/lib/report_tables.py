@@ -130,6 +130,20 @@ def moves(f: Figures) -> Iterator[tuple[str, ...]]:
                        for cell in with_ratio(f, f"{store}: {job}", figure))
 
 
+def quiet(f):
+    def cell(row, figure):
+        bare = f.middle(row, figure, "bare")
+        return pair(f, row, figure) + (f" ({rounded(bare)})" if bare else "")
+    yield "", "512 bytes: requests", "kB", "GB a day", "4 KiB: requests", "kB", "GB a day"
+    for label, row in (("Idle control plane, one member", "control-plane 1 {}"),
+                       ("The same, each of three members", "control-plane 3 {}"),
+                       *((f"{rate} renewals a second", f"renewals 1 {{}} {rate}/s")
+                         for rate in (1.5, 5, 50)),
+                       ("100 of Kubernetes' writes a second", "mix 1 {} 100/s")):
+        yield label, *(cell(row.format(block), figure) for block in (512, 4096)
+                       for figure in ("requests_per_write", "kb_per_write", "gb_per_day"))
+
+
 VOLUME_PLACES = {"P10 1": "500 IOPS, one member", "P10 3": "500 IOPS, three members",
                  "gp3 1": "3,000 IOPS, one member", "gp3 3": "3,000 IOPS, three members"}
 VOLUMES_SHOWN = r"^(?!growth|megabytes)\w+ (P10|gp3) \d$|^compaction.*uncached|^quiet gp3.*uncached"
@@ -184,6 +198,7 @@ def bystanders(f):
 KEEP_ROWS = ("kubernetes-rate", "kubernetes-large")
 TABLES = {
     "volumes": ({"volumes": {"BENCH_ROWS": VOLUMES_SHOWN}}, volumes),
+    "quiet": ({"quiet": {"BENCH_ROWS": "^(?!idle|empty)"}}, quiet),
     "small": ({"h2load": {"BENCH_ROWS": "(put|get l) 100x10"},
                "run": {"BENCH_ROWS": "^put 1x1$|flat out|^start", "BENCH_STEADY": "0"}}, small),
     "kubernetes": ({"kubernetes": {"BENCH_ROWS": "^1 member|members$", "BENCH_ROUNDS": "3",
