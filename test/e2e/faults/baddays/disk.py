@@ -433,7 +433,7 @@ def puts_that_have_timed_out_still_count(folder):
     def put(n):
         with Raw(member.endpoint) as raw:
             return raw.call(KV + "Put", message((1, f"k{n}"), (2, os.urandom(MB)))).status
-    with volume(folder, "tmpfs", 90) as path, ThreadPoolExecutor(5) as pool:
+    with volume(folder, "tmpfs", 40) as path, ThreadPoolExecutor(5) as pool:
         member = with_shim(member_on(folder, path)).start()
         with fault("hung-wal", member):
             assert REFUSED not in list(pool.map(put, range(5)))
