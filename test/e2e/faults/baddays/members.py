@@ -74,7 +74,7 @@ def writes_fill(folder, which, megabytes=110):
 
 
 def an_idle_follower_raises_the_alarm_if_the_others_are_short_too(folder):
-    with cluster_on_volumes(folder, 3) as cluster:
+    with cluster_on_volumes(folder, 3, megabytes=60) as cluster:
         cluster.make_leader(cluster[1])
         fill_under(cluster[0], cluster[0].volume)
         alarm = f"memberID:{cluster[0].id} alarm:NOSPACE"
