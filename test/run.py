@@ -62,7 +62,7 @@ SETTINGS = re.compile(r"ETCD.*|UPSTREAM.*|LONG|(LIST_)?CASES?|.*SEEDS?|N|EVENTS|
                       r"|CHAINS|STORY|STORIES|KINDS|CASE_JOBS")
 # A recorded result holds only for the same values of those and of these.
 LONG_SETTINGS = re.compile(r"RELEASES|KUBERNETES|LAZYFS|WEEK_.*|ROUNDS|MUTANTS|ROBUSTNESS_TESTS"
-                           r"|S3_PROGRAMS"
+                           r"|S3_PROGRAMS|GITOPS"
                            r"|PACKAGING_FILES|SETS|KEYS|FAILPOINTS_BIN|CC|CFLAGS|LDFLAGS")
 # A command that begins so may run no case, because another command of its suite has them all.
 SELECTIONS = ("KINDS=", "SANITIZED=")

@@ -28,7 +28,8 @@ DRAWS = re.compile(r"\bSEED\b|fresh_seed\(|lib/seed")
 STAMP_OR_COMMENT = re.compile(rb"^(VERSION :=|#).*\n", re.M)
 # These settings name programs, data and compiler flags. Any other may narrow what a case does.
 NOT_NARROWING = re.compile(r"KINDS|CC|CFLAGS|LDFLAGS|SHARED|ETCD.*|UPSTREAM.*|GOFAIL_.*|RELEASES"
-                           r"|ROBUSTNESS_TESTS|KUBERNETES|S3_PROGRAMS|LAZYFS|PACKAGING_FILES|FAILPOINTS_BIN")
+                           r"|ROBUSTNESS_TESTS|KUBERNETES|S3_PROGRAMS|LAZYFS|PACKAGING_FILES|FAILPOINTS_BIN"
+                           r"|GITOPS")
 NOT_PATHS = ("CASE", "CASES", "STORY")
 EDITED = "+edits"  # follows the commit of a tree that differs from it
 

@@ -1,16 +1,17 @@
 """Follows doc/kubernetes.md: the same recipes with statefulset.yaml and with the Helm chart."""
 import re
+import tempfile
 
 from builds import call, variable
 from harness import ROOT, expect, expect_in, until
 from manual import Page
 from members import ISSUE, Members, one_node
-from rig import OURS, PLAIN_TAG, expect_shown, follow, release_tag
+from rig import OURS, PLAIN_TAG, Rig, expect_shown, follow, release_tag
 from sites import A
 
 PLAIN, CHART, RENEW = "A StatefulSet", "The Helm chart", "Renewing the certificates"
 TWO, NOW, FETCH = "Two volumes are lost", "Taking a backup now", "Fetching a backup"
-RESTORE, RESIZE = "Restoring the StatefulSet", "Changing the number of members"
+ALL_LOST, RESIZE = "All volumes are lost", "Changing the number of members"
 UPGRADE, BY_VALUES, GROW = "Upgrading and uninstalling", "Restoring a backup", "Growing the volumes"
 PASSWORDS = "Passwords, and clients without certificates"
 HELM_UPGRADE = "helm upgrade etcd doc/packaging/chart --reuse-values"
@@ -125,8 +126,9 @@ def back_up(members: Members) -> str:
     return re.search(r"saved at /backups/etcd/(\S+)", members.follow(members.page.block(NOW)))[1]
 
 
-def restore_by_hand(members: Members, _file: str) -> None:
-    members.follow(members.page.block(RESTORE), members.page.block(RESTORE, 1))
+def restore_by_manifest(members: Members, file: str) -> None:
+    members.follow(f"cd doc/packaging; file={file}", members.page.block(BY_VALUES, 1),
+                   "kubectl delete -f restore.yaml")
 
 
 def restore_by_values(members: Members, file: str) -> None:
@@ -134,7 +136,7 @@ def restore_by_values(members: Members, file: str) -> None:
     members.run("helm rollback etcd")
 
 
-def back_up_and_restore(members, restore=restore_by_hand):
+def back_up_and_restore(members, restore=restore_by_manifest):
     """The cluster grows after the backup, so the restored one looks wiped."""
     members.saved, acknowledged = members.pause(), members.acknowledged()
     file = back_up(members)
@@ -160,14 +162,17 @@ def back_up_and_restore_by_values(members: Members) -> None:
     back_up_and_restore(members, restore_by_values)
 
 
+def last_releases_chart(rig: Rig) -> str:
+    """Returns its directory. It asks for the tag that the last release's image has in the rig."""
+    top = tempfile.mkdtemp(dir=rig.folder)
+    call("sh", "-c", f"git archive {variable('RELEASE_COMMIT')} doc/packaging | tar -xC {top}")
+    call("sed", "-i", f"s/^appVersion:.*/appVersion: {PLAIN_TAG}/",
+         f"{top}/doc/packaging/chart/Chart.yaml")
+    return f"{top}/doc/packaging/chart"
+
+
 def install_the_last_release(members):
-    """Its chart asks for this release's tag until the version is raised. An annotation in its
-    defaults makes the upgrade restart the pods, also while the two charts are equal."""
-    commit = variable("RELEASE_COMMIT")
-    call("sh", "-c", f"git archive {commit} doc/packaging | tar -xC {members.rig.folder}")
-    call("sed", "-i", "s/^podAnnotations: {}/podAnnotations: {chart: last}/",
-         f"{members.rig.folder}/doc/packaging/chart/values.yaml")
-    members.rig.run(f"helm install etcd {members.rig.folder}/doc/packaging/chart --set "
+    members.rig.run(f"helm install etcd {last_releases_chart(members.rig)} --set "
                     f"image.repository={OURS},image.tag={PLAIN_TAG},backup.enabled=true", A)
     members.take_certificate("etcd-client", "client")
     members.write()
@@ -183,8 +188,8 @@ def upgrade_with_the_same_values(members: Members) -> None:
 def upgrade_the_chart(members):
     retention = "settings.ETCD_AUTO_COMPACTION_RETENTION"
     expect_rolled(members, f"{HELM_UPGRADE} --set image.tag=,{retention}=720h", release_tag())
-    for value in ("members=5", "members=1", "fullnameOverride=other", "clusterDomain=other"):
-        expect_refusal(members, f"{HELM_UPGRADE} --set {value}", RESIZE)
+    for value in ("fullnameOverride=other", "clusterDomain=other"):
+        expect_refusal(members, f"{HELM_UPGRADE} --set {value}", "belongs to the members")
     reset = HELM_UPGRADE.replace("--reuse", "--reset-then-reuse") + " --dry-run=server"
     expect_refusal(members, f"{reset} --set {retention}=null", "would discard history")
     members.rig.run(f"{reset} --set {retention}=1h; {reset} --set {retention}=", A)
@@ -196,7 +201,7 @@ def upgrade_the_chart(members):
 def grow_the_volumes(members: Members) -> None:
     """A claim that is replaced afterwards must get the new size too."""
     processes = members.processes()
-    members.rig.paste(A, members.page.block(GROW))
+    members.rig.paste(A, members.page.block(GROW), f"{HELM_UPGRADE} --set persistence.size=16Gi")
     members.check()
     expect(members.processes(), processes)
     lose_a_volume(members)
@@ -261,7 +266,7 @@ def reinstall(members):
     members.rig.run("helm uninstall etcd --wait\n"
                     "kubectl wait pod -l app.kubernetes.io/component=member --for delete "
                     "--timeout 5m", A)
-    expect_refusal(members, install.split(" &&")[0] + " --set members=5", RESIZE)
+    members.eventually("kubectl wait configmap etcd-mark --for delete")
     members.run("kubectl get secret etcd-tls -o json >kept.json; kubectl delete secret etcd-tls")
     expect_refusal(members, install.split(" &&")[0], "a new CA would lock all clients out")
     members.run("jq 'del(.metadata.resourceVersion)' kept.json | kubectl create -f -")
@@ -276,41 +281,52 @@ def reinstall(members):
                                               "kubectl delete job etcd-fetch"))
 
 
-def change_the_size(members):
-    """Keeps Helm's history, so that a rollback can try to bring the three members back."""
-    members.pause()
-    file = f"file={back_up(members)}"
-    block = members.page.block(RESIZE).replace("--wait", "--wait --keep-history")
-    for wrong in ((file, block.replace("count=5", "count=4")), ("file=other", block)):
-        done = members.rig.try_blocks(A, *members.blocks(*wrong))
-        expect((done.returncode, "uninstalled" in done.stdout), (1, False), done.stdout)
-    seen = members.follow(file, block.replace("$changes &&", f"$changes --replace {SMALL} &&"))
-    expect_shown(members.page.block(RESIZE), seen)
-    members.count = 5
-    members.write()
+def change_the_size(members: Members) -> None:
+    """Five pods fit the node only with smaller requests."""
+    voters, block = members.voters(), members.page.block(RESIZE)
+    expect_shown(block, members.follow(block.replace("members=5", f"members=5 {SMALL}")))
+    members.give_endpoints(5)
     members.check()
-    voters = members.voters()
-    expect_refusal(members, "helm rollback etcd 1", "Forbidden")
-    members.rig.run("helm rollback etcd 2; helm test etcd", A)
-    members.pause()
+    members.give_endpoints(3)
+    members.follow(members.page.block(RESIZE, 1))
+    members.await_a_write()
+    members.check()
     expect(members.voters(), voters)
+
+
+def consent(members: Members, *blocks: str) -> None:
+    members.pause()
+    members.lose_all_volumes()
+    members.follow(*blocks)
+    members.run("rm acknowledged")
+    expect(members.check(), set(), "the keys of the new cluster")
+
+
+def consent_by_manifest(members: Members) -> None:
+    consent(members, "cd doc/packaging", members.page.block(ALL_LOST, 1))
+
+
+def consent_by_values(members: Members) -> None:
+    consent(members, members.page.block(ALL_LOST))
 
 
 def plain(folder):
     follow(Members(one_node(folder), Page("kubernetes")), apply_the_last_release,
            apply_this_release, guard_the_ports, lose_a_volume, lose_two_volumes, renew,
-           back_up_and_restore)
+           back_up_and_restore, consent_by_manifest)
 
 
 def chart(folder):
     with Page("kubernetes") as page:
-        for heading in (PLAIN, RESTORE, PASSWORDS):
+        for heading in (PLAIN, PASSWORDS):
             page.steps(heading)  # the other cases run these
+        for heading in (BY_VALUES, ALL_LOST):
+            page.block(heading, 1)
         follow(Members(one_node(folder), page), install_the_last_release,
                upgrade_with_the_same_values, upgrade_the_chart, guard_the_ports,
                roll_back_across_a_renewal, share_the_namespace, renew_with_other_values,
                correct_a_typo, grow_the_volumes, lose_two_volumes, back_up_and_restore_by_values,
-               reinstall, change_the_size)
+               reinstall, change_the_size, consent_by_values)
 
 
 def add(tap):

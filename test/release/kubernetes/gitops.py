@@ -15,10 +15,16 @@ from sites import A
 RCLONE = "registry.example.org/rclone:1"
 S3 = {"RCLONE_S3_PROVIDER": "SeaweedFS", "RCLONE_S3_ENDPOINT": f"http://{A}:8333",
       "RCLONE_S3_ACCESS_KEY_ID": "tester", "RCLONE_S3_SECRET_ACCESS_KEY": "not a secret"}
-# Like Argo CD, it applies the manifests again and again, and prunes what they no longer have.
-RECONCILER = """while [ -e reconciling ]; do
-    flock rendering kubectl apply -f rendered.yaml --prune -l app.kubernetes.io/instance=etcd \\
-        --prune-allowlist apps/v1/Deployment --prune-allowlist batch/v1/Job
+# Like Argo CD, it applies the manifests again and again, and prunes what they no longer have. It
+# gives a rendering up after five retries.
+RECONCILER = """rm -f tried.yaml
+while [ -e reconciling ]; do
+    cmp -s rendered.yaml tried.yaml || { cp rendered.yaml tried.yaml; failures=0; }
+    if [ $failures -le 5 ]; then
+        kubectl apply -f tried.yaml --prune -l app.kubernetes.io/instance=etcd \\
+            --prune-allowlist apps/v1/Deployment --prune-allowlist batch/v1/Job &&
+            failures=0 || failures=$((failures + 1))
+    fi
     sleep 3
 done"""
 # A JSON client with a password. It records every response that it gets to a read of one key.
@@ -63,14 +69,6 @@ class Reconciled(Members):
                        "resources": {"requests": {"cpu": "10m", "memory": "100Mi"}},
                        **values_of(PASSWORDS), **values_of("Backups off the cluster")}
 
-    def background(self, flag: str, script: str) -> None:
-        """The script runs while the file `flag` exists."""
-        self.run(f"touch {flag}; setsid flock {flag}.lock bash -c {shlex.quote(script)} "
-                 f"</dev/null >>{flag}.log 2>&1 &")
-
-    def end(self, flag: str) -> None:
-        self.run(f"rm {flag}; flock {flag}.lock true")
-
     def enter(self, namespace: str) -> None:
         self.namespace = namespace
         literals = shlex.join(f"--from-literal={name}={value}" for name, value in S3.items())
@@ -83,7 +81,7 @@ class Reconciled(Members):
         self.values |= changes
         self.run(f"""helm template etcd ~/doc/packaging/chart --skip-tests -n {self.namespace} \\
             -f - >next.yaml <<<{shlex.quote(json.dumps(self.values))}
-            flock rendering mv next.yaml rendered.yaml""")
+            mv next.yaml rendered.yaml""")
 
     def deploy(self, **changes: object) -> None:
         self.commit(**changes)

@@ -12,7 +12,8 @@ ISSUE = re.search(r"^issue\(\).*?^\)\n", Page("running").block(EXAMPLE), re.M | 
 # The pause only limits the load; await_a_write() and check() wait for the results.
 WRITER = """while [ -e writing ]; do
     key=written/$(date +%s%N)
-    if {ctl} put $key $key --command-timeout 3s; then echo $key >>acknowledged; fi
+    if {ctl} $(cat endpoints) put $key $key --command-timeout 20s
+    then echo $key >>acknowledged; else echo $key >>failed; fi
     sleep 0.5
 done"""
 FETCH_FILES = """for file in ca.crt {stem}.crt {stem}.key; do
@@ -30,7 +31,7 @@ kind: ClusterConfiguration
 kubernetesVersion: $(kubeadm version -o short)
 EOF""", A)
     rig.init()
-    rig.serve_applications(volume_count=40)
+    rig.serve_applications(volume_count=60)
     rig.run(f"ln -s {ROOT}/doc .", A)
     return rig
 
@@ -52,9 +53,12 @@ class Members:
     def url(self, pod, port=2379):
         return f"https://{pod}.{self.name}.{self.namespace}.svc.cluster.local:{port}"
 
+    @property
+    def client(self) -> str:
+        return f"etcd-ctl --cacert ca.crt {self.credentials} --endpoints"
+
     def ctl(self, *pods):
-        return (f"etcd-ctl --cacert ca.crt {self.credentials} --endpoints "
-                + ",".join(map(self.url, pods or self.pods)))
+        return f"{self.client} {','.join(map(self.url, pods or self.pods))}"
 
     def at_home(self, script):
         return f"mkdir -p ~/{self.name}.writer; cd ~/{self.name}.writer\n{script}"
@@ -78,10 +82,26 @@ class Members:
     def acknowledged(self):
         return set(self.run("touch acknowledged; cat acknowledged").split())
 
+    def failures(self) -> list[str]:
+        return self.run("touch failed; cat failed").split()
+
+    def background(self, flag: str, script: str) -> None:
+        """The script runs while the file `flag` exists."""
+        self.run(f"touch {flag}; setsid flock {flag}.lock bash -c {shlex.quote(script)} "
+                 f"</dev/null >>{flag}.log 2>&1 &")
+
+    def end(self, flag: str) -> None:
+        self.run(f"rm {flag}; flock {flag}.lock true")
+
+    def give_endpoints(self, count: int) -> None:
+        """The writer's next call goes to that many members."""
+        self.count = count
+        self.run(f"echo {','.join(map(self.url, self.pods))} >next; mv next endpoints")
+
     def write(self):
         """Starts the writer, and returns once it has succeeded."""
-        script = shlex.quote(WRITER.format(ctl=self.ctl()))
-        self.run(f"touch writing; setsid flock lock bash -c {script} </dev/null >>log 2>&1 &")
+        self.give_endpoints(self.count)
+        self.background("writing", WRITER.format(ctl=self.client))
         self.await_a_write()
 
     def await_a_write(self):
@@ -89,7 +109,7 @@ class Members:
         until(lambda: self.acknowledged() - before, "a write", PATIENCE_S, pause_s=1)
 
     def pause(self):
-        self.run("rm writing; flock lock true")
+        self.end("writing")
         return self.check()
 
     def check(self):
@@ -122,3 +142,10 @@ class Members:
                      kill -STOP $pid
                  done
                  kubectl delete pod {" ".join(pods)} --grace-period 1""")
+
+    def lose_all_volumes(self) -> None:
+        """Returns once every pod has refused to bootstrap a cluster."""
+        self.eventually(f"kubectl get configmap {self.name}-mark")
+        self.lose_volumes(*self.pods)
+        for pod in self.pods:
+            self.eventually(f"kubectl logs {pod} | grep 'no pod has data, but the cluster has'")

@@ -187,7 +187,7 @@ class Rig(Site):
         for path in (f"{STANDINS}/ssh", f"{STANDINS}/etcd-ctl", f"{HERE}/systemctl"):
             os.symlink(path, f"{folder}/bin/{os.path.basename(path)}")
         path = (f"{folder}/bin:{BIN}:{program('')}:{self.debian}/usr/bin:{self.debian}/usr/sbin:"
-                "/usr/sbin:/usr/bin:/sbin:/bin")
+                f"/usr/sbin:/usr/bin:/sbin:/bin:{self.debian}/bin")
         super().__init__(folder, hosts, PATH=path)
         self.run("mount -t proc proc /proc")
         self.serve_images()
