@@ -110,7 +110,7 @@ static struct health_pod_step settle(const struct health_pod_facts *f, const str
 
 /* --- a restore -------------------------------------------------------------------------------- */
 
-/* With an outdated list, the first pod would not wait for the promises of the pods that it lacks. */
+/* With an outdated list, the first pod would not wait for the pods that the list lacks. */
 bool health_pod_needs_source(const struct health_pod_facts *f)
 {
     return f->own == 0 && !f->list_is_outdated && f->wanted > census_of(f).newest;

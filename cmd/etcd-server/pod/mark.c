@@ -1,5 +1,5 @@
 /* The setup job writes the mark (health/pod.h) into the ConfigMap NAME-mark. No rendering has that
- * object, so none resets it. Its owner is the ConfigMap NAME-pod, with which Kubernetes deletes it. */
+ * object, so none resets it. Kubernetes deletes it with its owner, the ConfigMap NAME-pod. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -73,8 +73,8 @@ static int write_mark(const struct pod_api *a, const struct mark *m, struct errm
     return DONE;
 }
 
-/* A new mark, or one that uses a consent up, would keep the cluster from bootstrapping. A restore is
- * recorded at once, since pods outside the StatefulSet must learn of it whether or not it serves. */
+/* A new mark, or one that uses a consent up, would keep the cluster from bootstrapping, and so
+ * waits until it serves. A restore is recorded at once, for the pods outside the StatefulSet. */
 static int update(const struct pod_api *a, struct errmsg *em)
 {
     struct mark m;

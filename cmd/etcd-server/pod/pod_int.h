@@ -100,7 +100,7 @@ int pod__install(const struct config *c, uint64_t number, const struct log *log,
 int pod__recover(const struct config *c, const struct log *log, struct errmsg *em);
 
 /* Deletes each `data_dir`.replaced.N and `data_dir`/member.replaced.N, and prints their paths
- * (old_data.c). Errors: E_NOENT `data_dir` is missing, and nothing is deleted; those of the disk. */
+ * (old_data.c). Errors: E_NOENT `data_dir` is missing, so nothing is deleted; those of the disk. */
 int pod__delete_old_data(const char *data_dir, struct errmsg *em);
 
 /* --- child processes (pod.c, hold.c, auth.c) -------------------------------------------------- */

@@ -157,7 +157,8 @@ def the_mark_only_rises(folder: str) -> None:
     status = api.objects[STATEFULSET]["status"]
     for consent, before in (("0", None), ("5", "0")):
         Path(folder, "new-cluster").write_text(consent)
-        job = Background(f"{folder}/job.log", *api.command("", None)).wait_for("waiting for a ready")
+        job = Background(f"{folder}/job.log", *api.command("", None))
+        job.wait_for("waiting for a ready")
         expect(api.mark(), before)
         status["readyReplicas"] = 1
         until(lambda job=job: job.child.poll() is not None, "the end of the job")
