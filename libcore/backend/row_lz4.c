@@ -3,7 +3,7 @@
  * Indexing the dictionary costs more than compressing a pod, so a compressor does it once, and
  * starts each block from a copy of that state. It also copies each part to the end of its own copy
  * of the dictionary, because liblz4 is faster when the two are adjacent. A reader likewise
- * decompresses a short value to the end of its own copy, which saves a quarter of the time for a pod.
+ * decompresses a short value to the end of its own copy, which saves a quarter of a pod's time.
  *
  * liblz4 compresses and decompresses whole blocks. Two small jobs read a block's sequences here:
  * measuring what the dictionary has contributed, and decoding only a value's first bytes, which

@@ -208,8 +208,8 @@ enum { MVCC_BATCH_ROWS = 64, MVCC_BATCH_BYTES = 256 * 1024 };
 struct mvcc_batch_row {
     struct mvcc_rev rev;
     bool tomb;
-    bool kept;   /* set by the look-up: the newest of its key, no deletion */
-    bool copied; /* the KeyValue is at `kv_at`; otherwise `kv_crc` stands for it */
+    bool kept;     /* set by the look-up: the newest of its key, no deletion */
+    bool copied;   /* the KeyValue is at `kv_at`; otherwise `kv_crc` stands for it */
     bool is_short; /* and uncompressed */
     uint32_t kv_crc;
     size_t key_at, key_bytes, kv_at, kv_bytes; /* places in the batch's `bytes` */

@@ -3,7 +3,8 @@
  * The index is walked in slices between which other requests of this thread are served. A small answer is made in one
  * piece. A large one is a source: pass one has added up the length of its rows, pass two copies them out frame by frame
  * as the client makes room, and holds no read transaction while it waits. Rows in order of keys are measured as the
- * walk finds them and found again in pass two, so that an answer of any length costs a window of rows. */
+ * walk finds them and found again in pass two,
+ * so that an answer of any length costs a window of rows. */
 #include "rpc/rpc_range_int.h"
 
 #include "apply/check.h"

@@ -128,8 +128,8 @@ static bool trusts_index(const struct rpc_rows *rows, const struct mvcc_row *row
                          uint64_t bytes_before)
 {
     if (row->kv_bytes == 0 || rows->verifies || rows->keys_only) return false;
-    const bool in_frames =
-        rows->in_frames || bytes_before + row->kv_bytes > RPC_ONE_PIECE_BYTES_MAX;
+    const bool in_frames = rows->in_frames ||
+                           bytes_before + row->kv_bytes > RPC_ONE_PIECE_BYTES_MAX;
     return rows->were_read || (rows->may_repeat && in_frames);
 }
 
