@@ -160,7 +160,7 @@ int wal_reserve(struct wal *w, uint64_t data_bytes, size_t record_count, struct 
 /* Returns what wal_extend() would allocate: up to WAL_STEP_BYTES, or 0 if the current segment has
  * its whole length or preallocation is limited. */
 uint64_t wal_extension_bytes(const struct wal *w);
-/* Allocates that much more of the current segment, between two batches. Errors: as wal_reserve(). */
+/* Allocates that much more, between two batches. Errors: as wal_reserve(). */
 int wal_extend(struct wal *w, struct errmsg *em);
 
 /* Bytes that are allocated and not written yet, in the current segment and in the next. */
