@@ -9,6 +9,7 @@
 
 enum {
     QUOTA_WARNING_PERCENT = 80,
+    QUOTA_WARNING_LAG_PERCENT = 2, /* a member's warning ends so far below its beginning */
     RECLAIMABLE_WARNING_PERCENT = 50,
     FULL_DISK_BYTES = 4 << 20, /* room for one more large request */
     SYNCS_MIN = 100,           /* with fewer, the 99th percentile is a single sync */
@@ -43,6 +44,18 @@ static int64_t quota_of(const struct diagnosis_member *p)
     return (int64_t)prom_sum(p->metrics, "etcd_server_quota_backend_bytes", "");
 }
 
+/* Returns the size that the member compares with its quota. Upstream counts the free pages too, and
+ * so does a member whose warning the pages in use do not explain, as one of release 0.8.0. */
+static int64_t counted_bytes(const struct diagnosis_member *p)
+{
+    struct prom_sample warning;
+    size_t at = 0;
+    const double in_use = percent(p->status->dbsizeinuse, quota_of(p));
+    const bool known = prom_next(p->metrics, "etcd_server_quota_warning_percent", &at, &warning);
+    return known && warning.value <= in_use + QUOTA_WARNING_LAG_PERCENT ? p->status->dbsizeinuse
+                                                                        : p->status->dbsize;
+}
+
 /* A member that raises NOSPACE for its disk does not step aside. */
 static bool has_full_disk(const struct diagnosis_member *p)
 {
@@ -58,7 +71,7 @@ static void report_nospace(struct diagnosis *d, uint64_t id)
     const char *name = diagnosis__name_of(d, id);
     const struct diagnosis_member *p = NULL;
     for (size_t i = 0; (p = diagnosis__next_up(d, &i)) != NULL && p->id != id;) {}
-    const double used = p == NULL ? 0 : percent(p->status->dbsize, quota_of(p));
+    const double used = p == NULL ? 0 : percent(counted_bytes(p), quota_of(p));
     if (p == NULL) {
         diagnosis__find(d, DIAGNOSIS_BROKEN, NULL,
                         "check that member's disk and quota; then run `alarm disarm`",
@@ -197,7 +210,7 @@ void diagnosis__quota(struct diagnosis *d)
     double fullest = 0;
     for (size_t i = 0; (p = diagnosis__next_up(d, &i)) != NULL;) {
         int64_t quota = quota_of(p);
-        double used = percent(p->status->dbsize, quota);
+        double used = percent(counted_bytes(p), quota);
         if (used > fullest) fullest = used;
         if (quota > 0 && p->status->dbsizeuncompressed > quota) {
             diagnosis__find(d, DIAGNOSIS_WARNING, p,
@@ -209,7 +222,7 @@ void diagnosis__quota(struct diagnosis *d)
         if (check_reserve(d, p, used) || exhausted || used < QUOTA_WARNING_PERCENT) continue;
         diagnosis__find(d, DIAGNOSIS_WARNING, p, FREE_QUOTA,
                         "its store of %s is %.0f%% of the quota of %s%s",
-                        size_of(p->status->dbsize).text, used, size_of(quota).text, left.text);
+                        size_of(counted_bytes(p)).text, used, size_of(quota).text, left.text);
     }
     PASS(d, "the fullest store is at %.0f%% of its quota%s", fullest, left.text);
 }

@@ -53,6 +53,8 @@ static void a_condition_is_broken_if_it_fails_probes(void **state)
     EXPECT_ROWS("condition", ROWS);
 }
 
+#define WARNING "etcd_server_quota_warning_percent "
+
 static void the_quota_warns_before_it_is_full(void **state)
 {
     static const struct row ROWS[] = {
@@ -62,6 +64,16 @@ static void the_quota_warns_before_it_is_full(void **state)
         {.name = "at the limit",
          .m = {[0] = {.size = QUOTA / 100 * 80}},
          .findings = {"warning m1: 800 MB is 80% of the quota"}},
+        {.name = "free pages",
+         .m = {[0] = {.size = QUOTA, .unused = QUOTA / 2, .metrics = WARNING "0\n"}},
+         .findings = {"ok -: at 50% of its quota |"}},
+        {.name = "free pages beside much data",
+         .m = {[0] = {.size = QUOTA, .unused = QUOTA / 10, .metrics = WARNING "90\n"}},
+         .findings = {"warning m1: 900 MB is 90% of the quota"}},
+        {.name = "free pages that 0.8.0 or upstream counts",
+         .m = {[0] = {.size = QUOTA, .unused = QUOTA / 2, .metrics = WARNING "90\n"},
+               [1] = {.size = QUOTA, .unused = QUOTA / 2}},
+         .findings = {"warning m1: is 100% of the quota", "warning m2: is 100% of the quota"}},
         {.name = "history",
          .m = {[0] = {.metrics = "etcd_debugging_mvcc_current_revision 3\n"}},
          .findings = {"ok -: history: 3 revisions |"}},

@@ -201,7 +201,8 @@ def space_runs_out_and_is_freed(folder, variable):
     revision = json.loads(m.ctl("del", "big", "-w", "json"))["header"]["revision"]
     m.ctl("compaction", "--physical", str(revision))
     until(lambda: m.ctl("alarm", "disarm") == "", "no alarm is left")
-    expect_problems(m.endpoint, ["warning quota default", "warning reclaimable default"],
+    counts_file = [] if m.program.endswith("etcd-server") else ["warning quota default"]
+    expect_problems(m.endpoint, [*counts_file, "warning reclaimable default"],
                     "--max-reclaimable-bytes=1000000")
     m.ctl("defrag")
     expect_problems(m.endpoint, [], "--max-reclaimable-bytes=1000000")
