@@ -35,7 +35,7 @@ static size_t early_commit_bytes(const struct node_apply *n)
 }
 
 /* A sole founder listens before its election, so its first entry waits for the next ones. A commit
- * of its own would add three pages, and a new store would exceed a quota that upstream's fits. */
+ * of its own would add three free pages to a new store. */
 static int64_t founding_delay_ns(const struct node_apply *n)
 {
     const bool first = n->durable == 0 && n->commit.entries == 1;

@@ -115,8 +115,8 @@ static void publish_step(struct node_apply *n)
 /* Until its first commit, the store looks like that of a member that has never run. If the WAL were
  * lost then, the next start would bootstrap again, without the writes of clients.
  *
- * The commit waits up to a tick for the cluster's first version. With another commit for that, a
- * new store would exceed a quota that upstream's fits. */
+ * The commit waits up to a tick for the cluster's first version. Another commit for that would add
+ * three free pages to a new store. */
 static void ready_step(struct node_apply *n)
 {
     ASSERT(n->published || !n->ready);

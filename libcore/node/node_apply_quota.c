@@ -19,7 +19,7 @@ static uint64_t quota_bytes(const struct node_apply *n)
     return (uint64_t)apply_quota_bytes(n->opts.apply.quota_bytes);
 }
 
-/* The quota counts the runs uncompressed, and as if the file had no free pages for them. */
+/* The quota counts the runs uncompressed, so a commit may shrink them. */
 static bool awaits_commit(const struct node_apply *n, size_t entry_bytes)
 {
     const uint64_t runs = mvcc_run_bytes(n->mvcc);
