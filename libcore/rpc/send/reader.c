@@ -147,18 +147,23 @@ static const char *reason_of_snapshot(const struct rpc_reader *r, const struct r
     return growth_is_spent(&r->space, now) ? GROWS : NULL;
 }
 
-/* The quota does not count free pages, but the disk and the map were sized by it. So even a client
- * that reads must not use them up with a file that only its free pages take beyond the quota. */
-static bool overgrows(const struct rpc_reader *r)
+/* The quota does not count free pages, but the disk and the map were sized by it. A file that has
+ * taken the space for its copy could never shrink again. */
+bool rpc_store_is_overgrown(const struct rpc_store_space *then, const struct rpc_store_space *now)
 {
-    if (r->amount == 0 || r->holding != RPC_HOLDS_SNAPSHOT || is_replaced(r)) return false;
-    const struct rpc_store_space now = r->member->readers->measure(r->member->arg);
-    const int64_t excess = now.file_bytes - now.quota_bytes;
-    if (now.file_bytes <= r->space.file_bytes || excess <= 0 || now.in_use_bytes >= now.quota_bytes)
+    const int64_t excess = now->file_bytes - now->quota_bytes;
+    if (now->file_bytes <= then->file_bytes || excess <= 0 || now->in_use_bytes >= now->quota_bytes)
         return false;
     /* The first comes before the end of the map (backend_map_bytes()), unless that is limited. */
-    return excess - LAST_DISK_BYTES > now.quota_bytes || now.disk_room_bytes < LAST_DISK_BYTES ||
-           now.stalled;
+    return excess - LAST_DISK_BYTES > now->quota_bytes || now->stalled ||
+           now->disk_room_bytes - now->copy_bytes < LAST_DISK_BYTES;
+}
+
+static bool overgrows(const struct rpc_reader *r)
+{
+    if (r->amount == 0 || r->holding != RPC_HOLDS_SNAPSHOT) return false;
+    const struct rpc_store_space now = r->member->readers->measure(r->member->arg);
+    return rpc_store_is_overgrown(&r->space, &now) && !is_replaced(r);
 }
 
 static const char *reason_of(struct rpc_reader *r)

@@ -6,7 +6,7 @@
  * part of a budget here, and reports every RPC_READER_CHECK_MS whether the client is slow.
  *
  * Time alone ends no response. A client that is not slow keeps what it holds, unless its snapshot
- * would stop the member's commits. A slow one keeps it until it is needed for something else.
+ * has overgrown the store's file. A slow one keeps it until it is needed for something else.
  * A new response may take the part of a budget that slow readers hold. The budget is then
  * overdrawn, and slow readers end at their next check until it is met again. So no thread waits for
  * another, or touches another's responses.
@@ -37,8 +37,14 @@ struct rpc_store_space {
     int64_t file_bytes, in_use_bytes;
     int64_t quota_bytes;     /* 0: none */
     int64_t disk_room_bytes; /* that the file may still grow by */
+    int64_t copy_bytes;      /* of that room, which a defragmentation needs; 0 while one runs */
     bool stalled;            /* a commit finds no space on the disk or in the map */
 };
+
+/* Returns true if a read of the present file that began at `then` must end, however fast it is: its
+ * free pages have taken the file so far beyond the quota that commits, or a defragmentation, would
+ * soon find no space. Pure. */
+bool rpc_store_is_overgrown(const struct rpc_store_space *then, const struct rpc_store_space *now);
 
 /* The state that the readers of a member share. Any thread. */
 struct rpc_readers {

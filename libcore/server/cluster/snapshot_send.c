@@ -18,6 +18,8 @@ struct sender {
     struct store_image image;
     struct row_stream_writer *rows; /* NULL: the image is sent */
     struct node_pace pace;
+    struct rpc_store_space space; /* when the image was opened */
+    unsigned defragmentations;    /* likewise */
     struct errmsg em;
     uint8_t piece[PIECE_BYTES];
 };
@@ -105,6 +107,8 @@ static int prepare(struct sender *x)
         errmsg_set(&x->em, "this member has stepped aside; run `etcd-ctl doctor` for it");
     if (rc == 0) rc = store_image_open(&x->image, s->mvcc, s->alloc, &x->em);
     if (rc < 0) return rc;
+    x->space = s->space.readers.measure(s);
+    x->defragmentations = atomic_load(&s->space.readers.defragmentations);
     rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, &x->message, &x->em);
     if (rc == 0 && as_rows)
         return row_stream_writer_new(s->alloc, x->image.read, server__row_settings(s), &x->rows,
@@ -126,13 +130,26 @@ static int next_piece(struct sender *x, struct bytes *piece)
                              &x->em);
 }
 
+/* Like a client's snapshot, the image keeps freed pages from being used again. */
+static int check_growth(struct sender *x)
+{
+    const struct rpc_readers *readers = &x->s->space.readers;
+    const struct rpc_store_space now = readers->measure(x->s);
+    if (!rpc_store_is_overgrown(&x->space, &now)) return 0;
+    if (x->defragmentations != atomic_load(&readers->defragmentations)) return 0;
+    errmsg_set(&x->em, "the writes during the transfer have made the store's file too large; "
+                       "defragment this member, or give it more disk space and quota");
+    return E_NOSPACE;
+}
+
 static int write_file(struct sender *x, struct peer_snapshot_out *out)
 {
     for (;;) {
         struct bytes piece;
         int rc = next_piece(x, &piece);
         if (rc < 0 || piece.len == 0) return rc;
-        rc = peer_snapshot_write(out, piece);
+        rc = check_growth(x);
+        if (rc == 0) rc = peer_snapshot_write(out, piece);
         if (rc < 0) return rc;
         server__pace(x->s, &x->pace);
     }

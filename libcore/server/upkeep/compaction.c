@@ -67,13 +67,17 @@ static void on_pause(struct task *t)
         loop_timer_start(s->control.pause_timer, item->pause_ms, 0);
 }
 
+static int64_t counted_bytes(const struct server *s)
+{
+    return (int64_t)(atomic_load(&s->store.db_in_use_bytes) + mvcc_run_bytes(s->mvcc));
+}
+
 /* Until its history has gone, the file and the index grow. An automatic defragmentation, and the
  * entries of a member that catches up, then wait for the compaction too. */
 static bool is_cramped(const struct server *s)
 {
     const int64_t quota = server__quota_bytes(s);
-    const int64_t bytes =
-        (int64_t)(atomic_load(&s->store.db_in_use_bytes) + mvcc_run_bytes(s->mvcc));
+    const int64_t bytes = counted_bytes(s);
     return (quota > 0 && bytes > quota / 2) || bytes > atomic_load(&s->space.room) ||
            atomic_load(&s->pressure.shed) != RPC_SHED_NOTHING;
 }
@@ -88,6 +92,9 @@ static bool is_urgent(const struct server *s, const struct mvcc_compact *job)
 static uint64_t pause_ms(const struct server *s, const struct mvcc_compact *job, uint64_t queued_ns)
 {
     const int64_t interval_ns = s->config->compaction_sleep_interval;
+    const int64_t quota = server__quota_bytes(s);
+    /* All entries then wait for the compaction, and with them the linearizable reads. */
+    if (quota > 0 && counted_bytes(s) > quota) return 0;
     if (interval_ns > 0) return interval_ns < NS_PER_MS ? 1 : (uint64_t)interval_ns / NS_PER_MS;
     const struct pace_portion portion = {.queued_ns = queued_ns, .is_urgent = is_urgent(s, job)};
     return pace_compaction_pause_ns(&s->pace, s->clock.mono_ns(s->clock.arg), portion) / NS_PER_MS;

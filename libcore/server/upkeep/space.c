@@ -1,8 +1,10 @@
 /* Measuring the disks, the backlog of the store, and admission; see space.h. */
 #include "alarm/alarm.h"
 #include "base/assert.h"
+#include "maintenance/reclaim.h"
 #include "server/role.h"
 #include "server/server_int.h"
+#include "server/upkeep/store_format.h"
 #include "snap/marker.h"
 
 enum { MARK_BYTES = 1 << 20 }; /* a mark takes further entries until it has this much */
@@ -85,10 +87,12 @@ struct node_space_facts server__space_measure(struct server *s)
 static struct rpc_store_space measure_for_readers(void *server)
 {
     struct server *s = server;
+    const int64_t copy = maintenance_reclaim_needed_bytes((int64_t)server__store_copy_bytes(s));
     return (struct rpc_store_space){.file_bytes = (int64_t)atomic_load(&s->store.db_bytes),
                                     .in_use_bytes = (int64_t)atomic_load(&s->store.db_in_use_bytes),
                                     .quota_bytes = (int64_t)s->pressure.admit.opts.quota_bytes,
                                     .disk_room_bytes = atomic_load(&s->space.store_room),
+                                    .copy_bytes = atomic_load(&s->counts.defragmenting) ? 0 : copy,
                                     .stalled = atomic_load(&s->space.store_stalled)};
 }
 

@@ -132,7 +132,7 @@ static void a_blocked_defragmentation_ends_the_readers_of_the_old_file(void **st
     ends_only_if_slow(&old);
 }
 
-static void beyond_the_quota_no_snapshot_may_stop_the_commits(void **state)
+static void beyond_the_quota_a_snapshot_leaves_space_for_commits_and_a_copy(void **state)
 {
     struct world *w = *state;
     struct rpc_reader old = slow_reader(w, RPC_HOLDS_SNAPSHOT, 1);
@@ -150,6 +150,12 @@ static void beyond_the_quota_no_snapshot_may_stop_the_commits(void **state)
     w->space.file_bytes++;
     assert_true(rpc__reader_must_end(&r, false));
     w->space.file_bytes = 901 * MIB;
+    w->space.disk_room_bytes = 328 * MIB;
+    w->space.copy_bytes = 200 * MIB;
+    assert_false(rpc__reader_must_end(&r, false));
+    w->space.copy_bytes++;
+    assert_true(rpc__reader_must_end(&r, false));
+    w->space.copy_bytes = 0;
     w->space.disk_room_bytes = 127 * MIB;
     assert_true(rpc__reader_must_end(&r, false));
     w->space.in_use_bytes = 900 * MIB;
@@ -190,7 +196,7 @@ int main(void)
         CASE(short_memory_ends_all_but_files),
         CASE(a_short_disk_ends_those_that_hold_a_file),
         CASE(a_blocked_defragmentation_ends_the_readers_of_the_old_file),
-        CASE(beyond_the_quota_no_snapshot_may_stop_the_commits),
+        CASE(beyond_the_quota_a_snapshot_leaves_space_for_commits_and_a_copy),
         CASE(a_series_of_snapshots_grows_the_store_only_halfway),
         CASE(on_a_full_disk_a_snapshot_lasts_until_the_store_changes),
     };

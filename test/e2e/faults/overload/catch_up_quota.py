@@ -6,10 +6,12 @@ import socket
 from collections.abc import Callable, Iterator
 
 from bad_disk import fault, with_shim
-from cluster import Cluster, ClusterMember, upstream
+from cluster import EARLY_SNAPSHOTS, Cluster, ClusterMember, upstream
+from disks import volume
 from h2 import ask
-from harness import expect, until
+from harness import Member, expect, expect_in, until
 from kit import KIB, MIB, NO_SPACE, SIZE
+from lag import outrun
 from raw import Raw, message, op_put
 
 VALUE_BYTES, PUTS_PER_TXN = 4 * KIB, 16
@@ -146,7 +148,52 @@ def a_member_that_keeps_up_does_not_wait(folder: str) -> None:
     cluster.kill()
 
 
+def a_compaction_does_not_pause_beyond_the_quota(folder: str) -> None:
+    """Entries wait for it then, and its pauses would take five minutes."""
+    member = Member(folder, f"--quota-backend-bytes={MIB}", "--unsafe-no-fsync",
+                    "--compaction-batch-limit=1", "--compaction-sleep-interval=1s").start()
+    with Raw(member.endpoint) as raw:
+        for batch in range(3):
+            done = raw.txn(success=[op_put(f"k{batch}/{n}") for n in range(100)])
+        expect(raw.compact(done.header[3], False).status, (0, ""))
+        expect(raw.put("large", os.urandom(MIB)).status, (0, ""))
+    until(lambda: "finished scheduled compaction" in member.log(), "the end of the compaction")
+    member.stop()
+
+
+def a_slow_transfer_does_not_fill_the_disk(folder: str) -> None:
+    """Compacted history takes the sender's file beyond the quota, on a disk with little space."""
+    quota = 32 * MIB
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, f"--quota-backend-bytes={quota}",
+                      "--unsafe-no-fsync", "--auto-defrag=false", proxied=True)
+    sender, behind = cluster[0], cluster[2]
+    with volume(folder, "tmpfs", 120) as path:
+        sender.data = f"{path}/data"
+        sender.flags += (f"--wal-dir={folder}/wal",)
+        cluster.start().make_leader(sender)
+        behind.stop()
+        keys = itertools.cycle(range(quota * 5 // 8 // VALUE_BYTES))
+        with Raw(sender.endpoint) as raw:
+            revision = write(raw, keys, quota * 5 // 8)
+            outrun(cluster.others(behind), "small")
+            cluster.network.throttle([(sender, behind)], 150 * KIB)
+            behind.spawn()
+            until(lambda: "receiving database snapshot" in behind.log(), "a transfer")
+            for _ in range(5):
+                expect(raw.compact(revision, True).status, (0, ""))
+                revision = write(raw, keys, quota / 8)
+        cluster.network.throttle([], 0)
+        until(lambda: behind.wait_ready().metric(REVISION) == revision, "it catches up")
+        expect_in("made the store's file too large", sender.log())
+        expect(sender.insist("alarm", "list"), "")
+        cluster.kill()
+
+
 def register(tap):
+    tap.case("catch up quota: a compaction does not pause beyond the quota",
+             a_compaction_does_not_pause_beyond_the_quota)
+    tap.long_case("catch up quota: a slow transfer does not fill the disk",
+                  a_slow_transfer_does_not_fill_the_disk)
     tap.case("catch up quota: a member that keeps up does not wait",
              a_member_that_keeps_up_does_not_wait)
     for work in (a_backup, a_defragmentation):
