@@ -236,10 +236,12 @@ static uint64_t match_of(const void *arg, raft_id id)
 static raft_index limit_by_removal(const struct raft *r, raft_index agreed)
 {
     ASSERT(agreed > r->log.committed);
-    const struct raft_entry *e = unapplied_conf_change(r, r->pending_conf_index);
+    /* After a dropped proposal, pending_conf_index lies beyond the log. */
+    const raft_index last = r->pending_conf_index < agreed ? r->pending_conf_index : agreed - 1;
+    const struct raft_entry *e = unapplied_conf_change(r, last);
     struct raft_conf_change cc;
-    if (e == NULL || e->index >= agreed || e->type != RAFT_ENTRY_CONF_CHANGE ||
-        raft_conf_change_decode(e, &cc) < 0 || cc.changes[0].type != RAFT_CONF_REMOVE_NODE)
+    if (e == NULL || e->type != RAFT_ENTRY_CONF_CHANGE || raft_conf_change_decode(e, &cc) < 0 ||
+        cc.changes[0].type != RAFT_CONF_REMOVE_NODE)
         return agreed;
     raft_id remaining[RAFT_MEMBERS_MAX];
     uint32_t count = 0;

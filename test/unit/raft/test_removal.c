@@ -111,6 +111,23 @@ static void the_removal_of_a_dead_voter_or_a_learner_delays_nothing(void **state
     }
 }
 
+static void a_dropped_removal_limits_nothing(void **state)
+{
+    net_init(&n, 3, 1, 1);
+    n.opts.uncommitted_bytes_max = 1;
+    lead(NULL, 0);
+    const struct raft_entry entries[] = {{.data = net_value(&n, 1)}, removal_of(3)};
+    assert_int_equal(raft_propose(r, &entries[0], 1), 0);
+    assert_int_equal(raft_propose(r, &entries[1], 1), E_AGAIN);
+    rcbuf_unref(entries[0].data);
+    rcbuf_unref(entries[1].data);
+    (void)drain();
+    const raft_index last = net_status(&n, 0).last;
+    acknowledge(3, last);
+    assert_int_equal(commit(), last);
+    net_deinit(&n);
+}
+
 static void inherit_removal_and_write(void)
 {
     net_init(&n, 3, 1, 1);
@@ -154,6 +171,7 @@ int main(void)
         cmocka_unit_test(the_leaving_voter_commits_only_its_removal),
         cmocka_unit_test(a_leader_that_removes_itself_needs_both_others),
         cmocka_unit_test(the_removal_of_a_dead_voter_or_a_learner_delays_nothing),
+        cmocka_unit_test(a_dropped_removal_limits_nothing),
         cmocka_unit_test(a_new_leader_commits_an_inherited_removal_and_stops_there),
         cmocka_unit_test(a_new_leader_answers_no_read_at_the_removal),
     };
