@@ -36,6 +36,7 @@ void follow_mark_set(struct follow_mark *m, const struct pb_kv *kv, bool deleted
     if (kv->key.len == 0 || kv->key.len > sizeof m->key) return;
     m->revision = kv->mod_revision;
     m->deleted = deleted;
+    m->filtered = false;
     m->digest = deleted ? 0 : digest_of(kv);
     m->key_len = kv->key.len;
     memcpy(m->key, kv->key.data, kv->key.len);
@@ -73,25 +74,26 @@ void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, siz
                      step_back, &(struct backwards){events, count - 1});
 }
 
-/* A put is read at its revision. A deleted key is absent there, and present just before. */
+/* A put is read at its revision. A deleted key is absent there, and present just before.
+ * Behind a filter, all that is sure is that the key is absent there, or was put at that revision. */
 bool follow_mark_read(const struct follow_mark *m, unsigned step, Etcdserverpb__RangeRequest *out)
 {
-    if (m->revision <= (int64_t)step || step >= (m->deleted ? FOLLOW_MARK_READS_MAX : 1U))
-        return false;
+    const bool counts = m->deleted && !m->filtered;
+    if (m->revision <= (int64_t)step || step >= (counts ? FOLLOW_MARK_READS_MAX : 1U)) return false;
     *out = (Etcdserverpb__RangeRequest)ETCDSERVERPB__RANGE_REQUEST__INIT;
     out->key = pb_binary(bytes_of(m->key, m->key_len));
     out->revision = m->revision - step;
-    out->count_only = m->deleted;
+    out->count_only = counts;
     return true;
 }
 
 bool follow_mark_agrees(const struct follow_mark *m, unsigned step,
                         const Etcdserverpb__RangeResponse *r)
 {
-    if (m->deleted) return (r->count > 0) == (step > 0);
-    if (r->n_kvs != 1) return false;
+    if (m->deleted && !m->filtered) return (r->count > 0) == (step > 0);
+    if (r->n_kvs != 1) return m->filtered;
     const struct pb_kv kv = pb_pair(r->kvs[0]);
-    return kv.mod_revision == m->revision && digest_of(&kv) == m->digest;
+    return kv.mod_revision == m->revision && (m->deleted || digest_of(&kv) == m->digest);
 }
 
 int follow_mark_put(struct buf *text, const struct follow_mark *m)
@@ -134,6 +136,7 @@ void follow_mark_get(struct bytes text, struct follow_mark *out)
     if (text_get_hex(&key, bytes_of(line.data + KEY_AT, line.len - KEY_AT)) == 0) {
         out->revision = (int64_t)number_at(line.data, REVISION_DIGITS);
         out->deleted = line.data[REVISION_DIGITS] == '1';
+        out->filtered = false;
         out->digest = (uint32_t)number_at(line.data + DIGEST_AT, CRC_DIGITS);
         out->key_len = key.len;
         memcpy(out->key, key.data, key.len);

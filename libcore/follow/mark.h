@@ -20,6 +20,9 @@ enum {
 struct follow_mark {
     int64_t revision;
     bool deleted;
+    /* A filter may have hidden the event that undid this one in the same transaction. So fewer
+     * responses refute the mark. The caller sets this, and the mark's line does not have it. */
+    bool filtered;
     uint32_t digest; /* of a put's value, version, creation and lease */
     size_t key_len;
     uint8_t key[FOLLOW_MARK_KEY_BYTES_MAX];
@@ -45,7 +48,7 @@ void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, siz
  * needs no such read. */
 bool follow_mark_read(const struct follow_mark *m, unsigned step, Etcdserverpb__RangeRequest *out);
 
-/* Returns whether the response to that read is the one that a history with the event gives. */
+/* Returns whether the response to that read is one that a history with the event can give. */
 bool follow_mark_agrees(const struct follow_mark *m, unsigned step,
                         const Etcdserverpb__RangeResponse *r);
 

@@ -94,7 +94,7 @@ static int add_batch(struct feed *f, struct bytes response)
     if (made.header.revision > made.last && made.header.revision - PART_REVISIONS >= f->next)
         made.header.revision = made.last;
     const size_t earlier_bytes = made.events->len - pb_len_size(WATCHED_EVENTS, last.len);
-    made.mark = proxy__mark_new(hub->p, bytes_of(made.events->data, earlier_bytes), last);
+    made.mark = proxy__mark_new(f->group, bytes_of(made.events->data, earlier_bytes), last);
     *b = made;
     list_push_back(&hub->batches, &b->link);
     f->next = b->last + 1;
@@ -472,6 +472,16 @@ static void on_group_job(struct job *job)
     if (g->live != NULL && !needed && list_empty(&g->live->behind)) drop_history(g->live);
 }
 
+static bool has_filter(struct bytes request)
+{
+    struct pb_reader r = pb_reader_of(request);
+    struct pb_field f;
+    while (pb_next(&r, &f) > 0) {
+        if (f.number == CREATE_FILTERS) return true;
+    }
+    return false;
+}
+
 static struct group *group_new(struct watches *hub, struct bytes name, size_t request_len)
 {
     size_t bytes = sizeof(struct group) + name.len;
@@ -484,6 +494,7 @@ static struct group *group_new(struct watches *hub, struct bytes name, size_t re
     g->request = bytes_of(g->name.data, request_len);
     g->range.key = proxy__field(g->request, KEY_FIELD);
     g->range.end = proxy__field(g->request, END_FIELD);
+    g->is_filtered = has_filter(g->request);
     list_init(&g->waiting);
     list_init(&g->catch_ups);
     proxy__job_init(&g->job, on_group_job);

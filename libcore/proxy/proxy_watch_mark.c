@@ -25,8 +25,9 @@ static bool next_event(void *reader, struct pb_kv *out)
            pb_kv_decode(proxy__field(event, EVENT_KV), out) == 0;
 }
 
-struct mark *proxy__mark_new(struct proxy *p, struct bytes earlier, struct bytes event)
+struct mark *proxy__mark_new(const struct group *g, struct bytes earlier, struct bytes event)
 {
+    struct proxy *p = g->hub->p;
     struct pb_reader r = pb_reader_of(earlier);
     const bool deleted = proxy__number(event, EVENT_TYPE) == EVENT_TYPE_DELETE;
     struct follow_mark whole;
@@ -35,6 +36,7 @@ struct mark *proxy__mark_new(struct proxy *p, struct bytes earlier, struct bytes
     if (pb_kv_decode(proxy__field(event, EVENT_KV), &kv) == 0)
         follow_mark_last(&whole, &kv, deleted, next_event, &r);
     if (whole.revision <= 0) return NULL;
+    whole.filtered = g->is_filtered;
     const size_t len = offsetof(struct follow_mark, key) + whole.key_len;
     struct mark *m = alloc_new(p->alloc, sizeof *m + len);
     if (m == NULL) return NULL;

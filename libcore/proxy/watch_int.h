@@ -96,6 +96,7 @@ struct group {
     struct bytes name;    /* `request`, then what its callers have in common */
     struct bytes request; /* a WatchCreateRequest */
     struct key_range range;
+    bool is_filtered;
     struct list waiting; /* watchers that are permitted and need a feed */
     struct feed *live;
     uint64_t live_count; /* of all live feeds that it has had */
@@ -164,7 +165,7 @@ int proxy__watcher_check_start(struct watcher *w);
 
 /* Gives the mark of a response's last event, or NULL if it has none or memory is short. `earlier`
  * has the other events, as fields of a WatchResponse. */
-struct mark *proxy__mark_new(struct proxy *p, struct bytes earlier, struct bytes event);
+struct mark *proxy__mark_new(const struct group *g, struct bytes earlier, struct bytes event);
 size_t proxy__mark_bytes(const struct mark *m);
 /* Drops the reference in `*slot`, and stores a new one to `m`. Either may be NULL. */
 void proxy__mark_set(struct mark **slot, struct mark *m);

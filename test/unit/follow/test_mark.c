@@ -103,6 +103,28 @@ static void a_key_that_one_transaction_puts_and_deletes_keeps_the_earlier_mark(v
     assert_true(m.deleted);
 }
 
+static void behind_a_filter_the_transaction_may_have_undone_the_event(void **state)
+{
+    Mvccpb__KeyValue kv = sample();
+    Mvccpb__KeyValue older = kv;
+    Mvccpb__KeyValue other = kv;
+    struct follow_mark marks[] = {mark_of(kv, MVCCPB__EVENT__EVENT_TYPE__PUT),
+                                  mark_of(kv, MVCCPB__EVENT__EVENT_TYPE__DELETE)};
+    older.mod_revision--;
+    other.version++;
+    for (struct follow_mark *m = marks; m < marks + 2; m++) {
+        Etcdserverpb__RangeRequest request;
+        m->filtered = true;
+        assert_true(follow_mark_read(m, 0, &request));
+        assert_false(request.count_only);
+        assert_false(follow_mark_read(m, 1, &request));
+        assert_true(agrees(m, 0, NULL));
+        assert_true(agrees(m, 0, &kv));
+        assert_false(agrees(m, 0, &older));
+        assert_int_equal(agrees(m, 0, &other), m->deleted);
+    }
+}
+
 static struct buf text_of(const struct follow_mark *m)
 {
     struct buf text;
@@ -156,6 +178,7 @@ int main(void)
         cmocka_unit_test(a_deleted_key_must_vanish_at_that_revision),
         cmocka_unit_test(a_key_above_the_limit_keeps_the_earlier_mark),
         cmocka_unit_test(a_key_that_one_transaction_puts_and_deletes_keeps_the_earlier_mark),
+        cmocka_unit_test(behind_a_filter_the_transaction_may_have_undone_the_event),
         cmocka_unit_test(the_line_gives_the_mark_back),
         cmocka_unit_test(a_changed_or_truncated_file_has_no_mark),
     };

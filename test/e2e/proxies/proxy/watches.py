@@ -154,8 +154,10 @@ def a_copied_directory_cancels_the_watches_whose_last_event_it_lacks(folder):
         m.stop()
         copy_tree(m.data, f"{folder}/copy")
         direct = client(m.start())
+    filtered = Watch(proxy).create("put", filter=DELETE).create("del", filter=PUT)
     direct.put("in/put", "lost")
     direct.delete("in/del")
+    filtered.events(2)
     for key, watch in watches.items():
         watch.events(2 if key == "a" else 4)
     with paused(proxy):
@@ -163,7 +165,7 @@ def a_copied_directory_cancels_the_watches_whose_last_event_it_lacks(folder):
         copy_tree(f"{folder}/copy", m.data)
         direct = client(m.start())
         last = max(revision(direct.put(f"in/{key}", "new")) for key in ("put", "x", "a", "b"))
-    for watch in (watches["put"], watches["del"]):
+    for watch in (watches["put"], watches["del"], filtered):
         expect({(r.id, r.compacted) for r in (watch.next(), watch.next())}, {(0, last), (1, last)})
     for key in "ab":
         expect({e.value for got in watches[key].events(2).values() for e in got}, {"new"})
@@ -171,14 +173,17 @@ def a_copied_directory_cancels_the_watches_whose_last_event_it_lacks(folder):
 
 def a_key_that_one_txn_has_put_and_deleted_is_no_restore(folder):
     m, proxy, direct, _ = setup(folder)
-    watch = Watch(proxy).create("k")
+    watch = Watch(proxy).create("k").create("k", filter=PUT).create("k", filter=DELETE)
     steps = [op_txn(success=[op]) for op in (op_put("k", "v"), op_delete("k"))]
     expect(direct.call(KV + "Txn", txn(success=steps)).code, 0)
-    watch.events(2)
+    watch.events(4)
     with paused(proxy):
         m.kill()
-        client(m.start()).put("k", "new")
-    expect([event.value for event in watch.next().events], ["new"])
+        direct = client(m.start())
+        direct.put("k", "new")
+        direct.delete("k")
+    expect({i: [e.type for e in got] for i, got in watch.events(4).items()},
+           {0: [PUT, DELETE], 1: [DELETE], 2: [PUT]})
 
 
 def a_restore_cancels_the_watches_that_were_not_read(folder):
