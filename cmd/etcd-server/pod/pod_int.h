@@ -79,8 +79,8 @@ struct wal_path pod__path(const struct config *c, const char *suffix);
 bool pod__exists(const struct config *c, const char *suffix);
 bool pod__has_data(const struct config *c);
 
-/* Reads a file with a number. Returns 1, or 0 with `*out` at 0 if the file is missing.
- * Errors: E_INVAL; those of the disk. */
+/* Reads the number in a file's first line. Returns 1, or 0 with `*out` at 0 if the file is missing.
+ * Errors: E_INVAL; as small_file_check(); those of the disk. */
 int pod__read_number(const char *path, uint64_t *out, struct errmsg *em);
 
 /* The same for the file `name` in `dir`. */

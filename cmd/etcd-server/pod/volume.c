@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/err.h"
+#include "base/small_file.h"
 #include "base/text.h"
 #include "os/disk.h"
 #include "os/file_util.h"
@@ -48,8 +49,10 @@ int pod__read_number(const char *path, uint64_t *out, struct errmsg *em)
     buf_init(&text, &os_heap, POD_TEXT_BYTES_MAX);
     *out = 0;
     int rc = file_read_all(os_disk(), path, &text, &why);
-    if (rc == 0 && text_parse_uint(buf_bytes(&text), 10, out, NULL) < 0) {
-        errmsg_set(&why, "%s does not contain just a number", path);
+    if (rc == 0) rc = small_file_check(buf_bytes(&text), path, &why);
+    if (rc == 0 &&
+        text_parse_uint(text_trim(small_file_line(buf_bytes(&text))), 10, out, NULL) < 0) {
+        errmsg_set(&why, "%s does not begin with a number", path);
         rc = E_INVAL;
     }
     buf_deinit(&text);

@@ -253,6 +253,19 @@ def lost_volumes_keep_the_number(folder: str) -> None:
         r.expect("new", 0)
 
 
+def a_number_may_have_more_lines_but_no_higher_format(folder: str) -> None:
+    r = Release(folder, size=1)
+    r.want(1)
+    pod = r.pods[0]
+    pod.file(".restore-number").write_text("format 2\n1")
+    pod.start()
+    r.await_log(".restore-number has format 2")
+    pod.kill()
+    pod.file(".restore-number").write_text("0\na later field\n")
+    pod.start()
+    r.await_log("the backup is not ready")
+
+
 def empty_volumes_wait_for_the_backup(folder: str) -> None:
     with release(folder, starts=False) as r:
         r.want(1)
@@ -487,6 +500,7 @@ def register(tap: Tap) -> None:
     tap.case("pods: only a higher number restores one member", a_higher_number_restores, 1)
     tap.long_case("pods: only a higher number restores three members", a_higher_number_restores, 3)
     tap.long_case("pods: lost volumes keep the number", lost_volumes_keep_the_number)
+    tap.case("pods: a number's file may grow", a_number_may_have_more_lines_but_no_higher_format)
     tap.case("pods: empty volumes wait for the backup", empty_volumes_wait_for_the_backup)
     for step in (before_the_backup_is_ready, while_a_pod_is_down, during_the_download,
                  with_a_damaged_backup, after_the_commit):
