@@ -161,6 +161,28 @@ static void a_failed_listing_costs_no_earlier_generation(void **state)
     simdisk_free(d);
 }
 
+static void a_journal_may_have_more_lines_but_no_higher_format(void **state)
+{
+    struct simdisk *d = old_member(*state);
+    const struct offline_swap s = swap_on(d, *state);
+    struct wal_path journal;
+    struct errmsg em = {""};
+    unsigned from = 0;
+    assert_int_equal(offline_swap_mark(&s, NULL), 0);
+    assert_int_equal(offline_swap_stage(&s, NULL), 0);
+    assert_int_equal(wal_fs_join(s.marker.text, "journal", &journal, NULL), 0);
+    assert_int_equal(s.disk->unlink(s.disk->arg, s.paths.db), 0); /* as after the first move */
+    simdisk_put_file(d, journal.text, bytes_str("format 2\n1 0 1 member/wal"));
+    assert_int_equal(offline_swap_resume(&s, &from, &em), E_UNSUPPORTED);
+    assert_non_null(strstr(em.text, "journal has format 2"));
+    offline_swap_clean(&s, true);
+    assert_true(simdisk_exists(d, journal.text) && simdisk_exists(d, path_of(&s, 1, -1).text));
+    simdisk_put_file(d, journal.text, bytes_str("1 0 1 member/wal\na later field\n"));
+    assert_int_equal(offline_swap_resume(&s, &from, &em), 1);
+    assert_true(simdisk_exists(d, path_of(&s, 1, 1).text));
+    simdisk_free(d);
+}
+
 static bool all_are_fixed(const char *path)
 {
     return true;
@@ -176,6 +198,7 @@ int main(void)
         cmocka_unit_test_prestate(a_power_loss_leaves_old_new_or_no_start, &wal_dir),
         cmocka_unit_test_prestate(a_power_loss_leaves_old_new_or_no_start, &mounts),
         cmocka_unit_test_prestate(an_error_does_too, &wal_dir),
+        cmocka_unit_test_prestate(a_journal_may_have_more_lines_but_no_higher_format, &plain),
         cmocka_unit_test_prestate(a_failed_listing_costs_no_earlier_generation, &plain),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -129,6 +129,17 @@ def the_old_token_does_not_confirm_the_old_data(folder):
     confirm(out, server.start())
 
 
+def a_receipt_may_have_more_members_but_no_higher_format(folder):
+    server, source = saved_and_stopped(folder)
+    out, file = f"{folder}/out", Path(folder, "out/restore.json")
+    run(*INSTALL, source, "--data-dir", server.data)
+    file.write_text(json.dumps({**receipt(out), "later": {"voters": 3}}))
+    confirm(out, server.start())
+    file.write_text(json.dumps({**receipt(out), "format": 2}))
+    refused(1, "restore.json has format 2", "etcd-ctl", "snapshot", "confirm", out,
+            f"--endpoints={server.endpoint}")
+
+
 def the_revision_never_falls(folder):
     server, backups = member(folder), f"{folder}/backups"
     backup(server, backups)
@@ -540,6 +551,7 @@ def upstream_is_restored_too(folder):
 def add(tap):
     add_cases(tap, "installing",
               [a_cluster_is_restored_and_confirmed, the_old_token_does_not_confirm_the_old_data,
+               a_receipt_may_have_more_members_but_no_higher_format,
                the_revision_never_falls, directories_come_from_the_servers_files,
                damaged_files_are_set_aside_and_a_repeat_changes_nothing,
                only_an_intact_and_unused_restore_is_installed, a_new_machine_needs_empty,
