@@ -41,10 +41,8 @@ static void offer_flags(struct search *s, struct cli_call *call)
     s->word = s->word.len < 2 ? BYTES_EMPTY : bytes_of(s->word.data + 2, s->word.len - 2);
     for (size_t k = 0; k < call->flags.table_count; k++) {
         const struct cli_table *t = &call->flags.tables[k];
-        for (size_t i = 0; i < t->count; i++) {
-            const struct cli_flag *row = &t->rows[i];
-            if (row->help != NULL) offer(s, "--", bytes_str(row->name), row->help);
-        }
+        for (size_t i = 0; i < t->count; i++)
+            offer(s, "--", bytes_str(t->rows[i].name), t->rows[i].help);
     }
     if (cli_flags_alias_jsonl(&call->flags))
         offer(s, "--", bytes_str("jsonl"), "the same as --write-out=jsonl");

@@ -27,7 +27,7 @@ struct cli_flag {
     char letter;         /* of the short form; 0: none */
     size_t at;           /* of the value, in the table's struct */
     const char *def;     /* as it would be given; NULL: false, 0, empty */
-    const char *help;    /* one line; NULL: an old name, which help and completion omit */
+    const char *help;    /* one line */
     const char *choices; /* for completion: the values, separated by blanks; NULL: anything */
 };
 

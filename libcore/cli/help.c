@@ -99,9 +99,8 @@ static void put_flags(const char *heading, const struct cli_flag *rows, size_t c
 {
     const struct cli_flag *sorted[ROWS_MAX];
     size_t n = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (rows[i].help != NULL) sorted[n++] = &rows[i];
-    }
+    for (size_t i = 0; i < count; i++)
+        sorted[n++] = &rows[i];
     if (extra != NULL) sorted[n++] = extra;
     if (n == 0) return;
     qsort((void *)sorted, n, sizeof *sorted, by_name);
@@ -266,7 +265,6 @@ static void put_paragraphs(const char *text, struct cli_out *to)
 static void manual_flags(const struct cli_flag *rows, size_t count, struct cli_out *to)
 {
     for (size_t i = 0; i < count; i++) {
-        if (rows[i].help == NULL) continue;
         const char *kind = cli_kind_name(rows[i].kind);
         cli_put(to, "\n*");
         if (rows[i].letter != '\0') cli_printf(to, "-%c*, *", rows[i].letter);
