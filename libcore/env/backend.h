@@ -32,8 +32,8 @@ struct backend_read;   /* a read transaction: one consistent state */
 struct backend_cursor; /* inside a read transaction */
 
 struct backend_size {
-    uint64_t total_bytes;  /* last used page x page size; what quotas and dbSize compare */
-    uint64_t in_use_bytes; /* the same without free pages */
+    uint64_t total_bytes;  /* last used page x page size; Status reports it as dbSize */
+    uint64_t in_use_bytes; /* the same without free pages; what the quota counts */
     uint64_t plain_bytes;  /* about what would be in use without compression; 0: not known */
 };
 
