@@ -75,7 +75,7 @@ void follow_mark_events(struct follow_mark *m, Mvccpb__Event *const *events, siz
 }
 
 /* A put is read at its revision. A deleted key is absent there, and present just before.
- * Behind a filter, all that is sure is that the key is absent there, or was put at that revision. */
+ * Behind a filter, the key can only be expected to be absent there, or put at that revision. */
 bool follow_mark_read(const struct follow_mark *m, unsigned step, Etcdserverpb__RangeRequest *out)
 {
     const bool counts = m->deleted && !m->filtered;
