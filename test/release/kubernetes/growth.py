@@ -97,6 +97,8 @@ class Release(Members):
         done""")
         start()
         self.eventually(f"[ $(wc -l <killed) = {len(STEPS)} ]")
+        self.check()
+        self.tool.forgive()
 
     def save(self) -> None:
         """Takes a backup, and then makes the cluster differ from it."""
@@ -169,8 +171,8 @@ def roll_back_to_five(r: Release) -> None:
         r.eventually(f"kubectl get pod {pod} -o json | "
                      "jq -e '.status.containerStatuses[0].restartCount > 1'")
     expect(sorted(r.voters()), r.pods)
-    r.kill_at_each_step("echo 'etcd-[34]'", lambda: r.lose_volumes("etcd-3", "etcd-4"))
     r.give_endpoints(5)
+    r.kill_at_each_step("echo 'etcd-[34]'", lambda: r.lose_volumes("etcd-3", "etcd-4"))
     r.settle()
     r.expect_lock()
     r.run("kill $(cat holder)")
@@ -188,8 +190,9 @@ def restore_without_two_members(r: Release) -> None:
 
 def raise_the_number_again(r: Release) -> None:
     """The old volumes must not serve. Each step kills the leader."""
-    leader = (f"{r.ctl()} endpoint status -w json | jq -r '.[] | select(.Status | .leader == "
-              ".header.member_id).Endpoint' | grep -om1 'etcd-[0-9]'")
+    metrics = r.url("etcd-$n", 2381).replace("https", "http") + "/metrics"
+    leader = (f"for n in 0 1 2 3 4; do curl -sm 2 {metrics} | grep -qx 'etcd_server_is_leader 1' "
+              "&& echo etcd-$n && break; done")
     r.kill_at_each_step(leader, lambda: r.resize(5))
     r.settle()
     for pod in ("etcd-3", "etcd-4"):

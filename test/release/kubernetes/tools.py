@@ -31,7 +31,7 @@ def given(name: str) -> str:
 
 def daemon(name: str, flags: str, variables: str = "") -> str:
     """Returns the command that starts a program of GITOPS."""
-    return (f"KUBECONFIG=~/.kube/config {variables} setsid {given(name)} {flags} "
+    return (f"KUBECONFIG=~/.kube/config PATH=$PATH:{given('')} {variables} setsid {name} {flags} "
             f"</dev/null >/var/log/{name}.log 2>&1 &\n")
 
 
@@ -57,6 +57,9 @@ class Helm:
     def roll_back(self, _chart: str, _values: dict) -> None:
         """Returns to the revision before this one, which had that chart and those values."""
         self.members.run(f"helm rollback {self.release}")
+
+    def forgive(self) -> None:
+        """Does what the manual asks for after pods have crashed during a change."""
 
     def await_success(self) -> None:
         """Returns once the tool is content with the last change."""
@@ -113,6 +116,13 @@ class Flux(Reconciler):
                           f'.status.lastAttemptedRevision | endswith("{commit[:12]}.1") or '
                           f'endswith("{commit[:12]}")')
 
+    def forgive(self) -> None:
+        """As `flux reconcile helmrelease --reset`, once the attempt has ended."""
+        self.await_status(f"helmrelease {self.release}",
+                          '.status.conditions[] | select(.type == "Ready").status != "Unknown"')
+        self.members.run(f"now=$(date +%s); kubectl annotate --overwrite helmrelease {self.release}"
+                         " reconcile.fluxcd.io/{requested,reset}At=$now")
+
     def await_success(self) -> None:
         self.await_status(f"helmrelease {self.release}",
                           '.status.conditions[] | select(.type == "Ready").status == "True"')
@@ -121,7 +131,8 @@ class Flux(Reconciler):
 class ArgoCD(Reconciler):
     """It tracks objects by their label, with which it prunes the most."""
 
-    NEEDS = ("crds", "argocd-application-controller", "argocd-repo-server", "redis-server")
+    NEEDS = ("crds", "argocd-application-controller", "argocd-repo-server", "redis-server",
+             "git-verify-wrapper.sh")
     SEES_CLUSTER = False
 
     @staticmethod
@@ -148,7 +159,7 @@ class ArgoCD(Reconciler):
                          "ARGOCD_GPG_ENABLED=false ARGOCD_ASK_PASS_SOCK=/run/ask-pass")
                 + daemon("argocd-application-controller",
                          f"{redis} --repo-server 127.0.0.1:8081 --namespace argocd",
-                         "ARGOCD_FAKE_IN_CLUSTER=true"), A)
+                         "ARGOCD_GPG_ENABLED=false ARGOCD_FAKE_IN_CLUSTER=true"), A)
 
     def deploy(self, chart: str, values: dict) -> None:
         commit = self.commit(chart, values)
