@@ -5,7 +5,10 @@
 static const char *const CAUSES[HEALTH_POD_CAUSES] = {
     [HEALTH_POD_NO_CAUSE] = "",
     [HEALTH_POD_NO_SOURCE] = "the backup is not ready; see the log of the pod that fetches it",
-    [HEALTH_POD_RESIZING] = "the restore begins once the first pod has the new number of members",
+    [HEALTH_POD_RESIZING] = "a pod that lacks the new number of members neither restores nor "
+                            "bootstraps; if no roll replaces this pod, delete it",
+    [HEALTH_POD_UNMARKED] = "the setup job has not raised the mark to the restore's number; if "
+                            "that job cannot run, delete the ConfigMap of the mark",
     [HEALTH_POD_UNPROMISED] = "not all members have stopped; a restore needs every pod",
     [HEALTH_POD_PROMISED] = "the first pod has not finished or abandoned the restore",
     [HEALTH_POD_NO_WITNESS] = "a silent pod may have newer data; start the first pod, or delete "
@@ -63,9 +66,13 @@ static struct health_pod_step wait_for(enum health_pod_cause cause, uint64_t num
 
 /* --- outside a restore ------------------------------------------------------------------------ */
 
+/* With an outdated list, the first pod would not wait for the pods that the list lacks. Beside a
+ * lone pod, those outside the StatefulSet may be a quorum, which an old mark would let start. */
 static enum health_pod_cause delay_of_restore(const struct health_pod_facts *f)
 {
-    return f->list_is_outdated ? HEALTH_POD_RESIZING : HEALTH_POD_NO_SOURCE;
+    if (f->list_is_outdated) return HEALTH_POD_RESIZING;
+    if (f->count == 1 && f->has_mark && f->mark < f->wanted) return HEALTH_POD_UNMARKED;
+    return HEALTH_POD_NO_SOURCE;
 }
 
 /* All pods record a consent before any starts, so that the new cluster's data has one number. */
@@ -73,6 +80,7 @@ static struct health_pod_step without_data(const struct health_pod_facts *f, con
 {
     const bool consents = f->consent > f->mark && f->consent >= c->highest;
     if (f->wanted > 0) return wait_for(delay_of_restore(f), f->wanted);
+    if (f->list_is_outdated) return wait_for(HEALTH_POD_RESIZING, 0);
     if (!c->all_answered) return wait_for(HEALTH_POD_INCOMPLETE, 0);
     if (!consents && (f->has_mark || c->highest > 0))
         return wait_for(HEALTH_POD_ALL_LOST, larger(f->mark, c->highest));
@@ -110,10 +118,10 @@ static struct health_pod_step settle(const struct health_pod_facts *f, const str
 
 /* --- a restore -------------------------------------------------------------------------------- */
 
-/* With an outdated list, the first pod would not wait for the pods that the list lacks. */
 bool health_pod_needs_source(const struct health_pod_facts *f)
 {
-    return f->own == 0 && !f->list_is_outdated && f->wanted > census_of(f).newest;
+    return f->own == 0 && f->wanted > census_of(f).newest &&
+           delay_of_restore(f) == HEALTH_POD_NO_SOURCE;
 }
 
 static struct health_pod_step lead(const struct health_pod_facts *f, const struct census *c)

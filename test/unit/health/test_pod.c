@@ -53,8 +53,19 @@ static void a_new_cluster_needs_every_pod_and_no_trace_of_an_old_one(void **stat
     expect_wait(ALL_LOST);
     f.count = 1;
     expect_wait(ALL_LOST);
-    f.wanted = 1;
+    f.wanted = f.mark = 1;
     expect_wait(NO_SOURCE);
+}
+
+static void no_cluster_is_bootstrapped_with_an_outdated_list(void **state)
+{
+    three(0, EMPTY(0), RUNS(0), RUNS(0));
+    f.count = 1;
+    f.list_is_outdated = true;
+    expect_wait(RESIZING);
+    mark(0);
+    f.consent = 1;
+    expect_wait(RESIZING);
 }
 
 static void a_consent_is_recorded_by_all_and_works_once(void **state)
@@ -172,6 +183,23 @@ static void no_restore_begins_with_an_outdated_list_or_is_repeated(void **state)
     expect_reset(2);
 }
 
+static void a_lone_pod_restores_once_the_mark_has_the_number(void **state)
+{
+    three(0, HELD(1), RUNS(1), RUNS(1));
+    mark(1);
+    f.wanted = 2;
+    f.source_is_ready = true;
+    expect_action(ATTEMPT);
+    f.count = 1;
+    expect_action(START);
+    expect_cause(UNMARKED);
+    mark(2);
+    expect_action(ATTEMPT);
+    f.has_mark = false;
+    f.mark = 0;
+    expect_action(ATTEMPT);
+}
+
 static void only_the_first_pod_or_the_commit_ends_a_promise(void **state)
 {
     three(1, HELD(1), HELD(1), RUNS(1));
@@ -210,6 +238,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_new_cluster_needs_every_pod_and_no_trace_of_an_old_one),
+        cmocka_unit_test(no_cluster_is_bootstrapped_with_an_outdated_list),
         cmocka_unit_test(a_consent_is_recorded_by_all_and_works_once),
         cmocka_unit_test(a_consent_replaces_no_data),
         cmocka_unit_test(a_new_pod_takes_the_number_and_the_login_of_the_data),
@@ -218,6 +247,7 @@ int main(void)
         cmocka_unit_test(an_empty_pod_does_not_vouch_for_old_data),
         cmocka_unit_test(the_first_pod_restores_once_all_have_promised),
         cmocka_unit_test(no_restore_begins_with_an_outdated_list_or_is_repeated),
+        cmocka_unit_test(a_lone_pod_restores_once_the_mark_has_the_number),
         cmocka_unit_test(only_the_first_pod_or_the_commit_ends_a_promise),
         cmocka_unit_test(a_member_stops_only_for_a_step_of_its_pod)};
     return cmocka_run_group_tests_name("health/pod", tests, NULL, NULL);

@@ -119,7 +119,7 @@ def a_restore_waits_for_the_roll(folder: str) -> None:
     with release(folder, size=1) as r:
         r.resize(3)
         r.restore(1)
-        r.await_log("has the new number of members", r.pods[0])
+        r.await_log("lacks the new number of members", r.pods[0])
         r.expect("old", 0)
         restart(r.pods[0])
         r.expect("saved", 1)
@@ -153,6 +153,10 @@ def a_consent_works_once(folder: str, size: int) -> None:
         lose_all()
         r.set("new-cluster", "0")
         r.restore(2)
+        if size == 1:
+            r.await_log("has not raised the mark")
+            api.set_up(pod_dir=r.settings)
+            r.set("mark", api.mark())
         r.expect("saved", 0)
 
 
