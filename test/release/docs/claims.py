@@ -12,10 +12,10 @@ from references import anchors, section
 
 # A quotation that begins with one of these words is a command, and no text of our programs.
 COMMANDS = re.compile(r"(etcd\S*|etcdutl|man|make|systemctl|journalctl|kubeadm|kubectl|ulimit|kill|"
-                      r"helm|prepare|configure|df|du|member|endpoint|snapshot|auth|user|alarm|"
+                      r"helm|flux|prepare|configure|df|du|member|endpoint|snapshot|auth|user|alarm|"
                       r"compaction|defrag|get|del|watch|txn|import|rollback|lease|lock|-\S+|\.) ")
 OTHERS_FLAGS = {"--force-confold", "--no-block", "--etcd-servers-overrides", "--now", "--config",
-                "--skip-tests", "--reset-then-reuse-values"}
+                "--skip-tests", "--reset-then-reuse-values", "--reset"}
 OTHERS_TEXTS = {"Bearer, TOKEN", "privateKey.rotationPolicy: Never",
                 "address already in use",  # from strerror()
                 "parent must have at least 2 children"}  # a panic of upstream's
