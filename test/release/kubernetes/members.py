@@ -130,8 +130,9 @@ class Members:
 
     def processes(self):
         """Returns what changes for a pod when its member restarts."""
-        return {pod: self.rig.get("pod", pod)["status"]["containerStatuses"][0]["containerID"]
-                for pod in self.pods}
+        found = {pod: self.rig.get("pod", pod, "-n", self.namespace) for pod in self.pods}
+        return {pod: each["status"]["containerStatuses"][0]["containerID"]
+                for pod, each in found.items()}
 
     def lose_volumes(self, *pods):
         """Each pod is killed, and comes back with a new claim."""
