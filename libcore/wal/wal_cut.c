@@ -8,6 +8,8 @@
 #include "base/err_kind.h"
 #include "wal/wal_int.h"
 
+enum { KEPT_BYTES = 2 * 1024 * 1024 }; /* of a segment that has made room for its successor */
+
 static const char *next_name(const struct wal *w)
 {
     return w->next_count % 2 == 0 ? "0.tmp" : "1.tmp";
@@ -137,6 +139,16 @@ static int check_next(struct wal *w)
     return rc == E_FILES_GONE ? rc : 0;
 }
 
+/* The unused end of the current segment goes at the cut anyway. On a full disk it goes first, or a
+ * WAL without a spare segment could never let go of this one. */
+static int make_next(struct wal *w, struct errmsg *em)
+{
+    const int rc = wal_prepare_next(w, em);
+    if (err_kind(rc) != E_NOSPACE || wal_room(w) < w->next_bytes + KEPT_BYTES) return rc;
+    wal_shrink(w, KEPT_BYTES);
+    return wal_prepare_next(w, em);
+}
+
 const struct disk_file *wal_tail_file(const struct wal *w, const char **name)
 {
     ASSERT(w->segs.count > 0);
@@ -148,7 +160,7 @@ int wal__cut(struct wal *w, struct errmsg *em)
 {
     int rc = wal__segments_reserve(&w->segs);
     if (rc == 0) rc = check_next(w);
-    if (rc == 0) rc = wal_prepare_next(w, em);
+    if (rc == 0) rc = make_next(w, em);
     if (err_kind(rc) == E_NOSPACE || rc == E_NOMEM || err_kind(rc) == E_FILES || rc == E_FILES_GONE)
         return put_off(w, rc);
     if (rc < 0) return wal__fail(w, rc, "preallocate the successor of", em);

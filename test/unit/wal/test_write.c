@@ -448,6 +448,21 @@ static void test_cut_is_put_off_without_space(void **state)
     assert_int_equal(wal_last_index(w->log), w->next - 1);
 }
 
+static void test_unused_end_makes_room_for_a_shorter_segment(void **state)
+{
+    struct world *w = *state;
+    w->o.segment_bytes = 0;
+    create(w);
+    save_synced(w, SEGMENT_BYTES);
+    simdisk_set_fault(w->disk, (struct simdisk_fault){
+                                   .nth = 1, .rc = E_NOSPACE, .kinds = 1U << SIMDISK_ALLOCATE});
+    assert_int_equal(wal_set_segment_bytes(w->log, SEGMENT_BYTES, &w->em), 0);
+    assert_int_equal(wal_segment_seq(w->log), 1);
+    shut(w);
+    open_at(w, 0, 0);
+    assert_int_equal(wal_last_index(w->log), 1);
+}
+
 /* ---- opening ---------------------------------------------------------------------------------------- */
 
 static void test_what_hides_behind_the_end_is_zeroed(void **state)
@@ -627,6 +642,7 @@ int main(void)
         TEST(test_next_segments_take_turns),
         TEST(test_leftover_next_segment_is_zeroed),
         TEST(test_cut_is_put_off_without_space),
+        TEST(test_unused_end_makes_room_for_a_shorter_segment),
         TEST(test_what_hides_behind_the_end_is_zeroed),
         TEST(test_empty_last_segment_gets_its_head),
         TEST(test_locks),

@@ -169,6 +169,20 @@ def another_program_fills_the_disk_of_a_young_member(folder, kind):
         back_up_and_recover(folder, member, keys + put_until_refused(member, 100000, 4), 100000)
 
 
+def a_wal_without_a_spare_segment_makes_room(folder, kind):
+    """Its only segment has far more space than the next one needs."""
+    with volume(folder, kind, 160) as path:
+        member = member_on(folder, path).start()
+        with Raw(member.endpoint) as raw:
+            expect({raw.put("a", bytes(MB)).code for _ in range(14)}, {0})
+        (segment,) = Path(member.data, "member/wal").iterdir()
+        until(lambda: segment.stat().st_size >= 32000000, "a segment that has grown")
+        fill_under(member, path)
+        until(lambda: logged(member, "created a new WAL segment"), "a short segment")
+        until(lambda: member.ctl("put", "a", "b", check=False).returncode == 0, "a put")
+        until(lambda: not segment.exists(), "the purge of the long one")
+
+
 def a_young_member_fits_into_32_mb(folder):
     """The WAL thread tends its space before it takes the next write."""
     member = Member(folder).start()
@@ -454,6 +468,7 @@ LONG = [
     *((another_program_fills_the_disk, kind, 0) for kind in ("ext3", "ext4")),
     *((another_program_fills_the_disk, kind, 0) for kind in SMALL_VOLUME_MB),
     *((another_program_fills_the_disk_of_a_young_member, kind) for kind in ("tmpfs", "ext4")),
+    *((a_wal_without_a_spare_segment_makes_room, kind) for kind in ("tmpfs", "ext4")),
     *((writes_fill_the_disk, kind, 320, 100000, 16) for kind in SMALL_VOLUME_MB),
     *((a_start_and_a_repair_need_no_free_space, kind) for kind in SMALL_VOLUME_MB),
     btrfs_copies_only_backups_on_write,
