@@ -78,6 +78,44 @@ __attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t c
     }
     return update_sse42(~(uint32_t)sum, p, len);
 }
+
+/* The multiplier is almost idle in that loop. Here it takes half of the bytes. Four vectors stand
+ * for all bytes so far. Each round moves their words on by ROUND_BYTES, and adds the bytes that it
+ * finds there. The instruction sums the gap before those bytes, and that is added to the first. */
+enum { VECTORS = 4, VECTORS_BYTES = 16 * VECTORS, GAP_BYTES = 64 };
+enum { ROUND_BYTES = GAP_BYTES + VECTORS_BYTES, ROUNDS_FROM_BYTES = 512 };
+#define PAST_ROUND          0x0D3B6092
+#define PAST_ROUND_AND_WORD 0x6992CEA2
+
+__attribute__((target("avx2,pclmul"))) static uint32_t update_rounds(uint32_t crc, const uint8_t *p,
+                                                                     size_t len)
+{
+    const __m128i factors = _mm_set_epi64x(PAST_ROUND, PAST_ROUND_AND_WORD);
+    __m128i v[VECTORS];
+#pragma GCC unroll 4
+    for (size_t i = 0; i < VECTORS; i++)
+        v[i] = _mm_loadu_si128((const void *)(p + 16 * i));
+    v[0] ^= _mm_cvtsi64_si128(~crc);
+    p += VECTORS_BYTES;
+    for (len -= VECTORS_BYTES; len >= ROUND_BYTES; len -= ROUND_BYTES, p += ROUND_BYTES) {
+        uint64_t gap = 0;
+#pragma GCC unroll 8
+        for (size_t at = 0; at < GAP_BYTES; at += 8)
+            gap = _mm_crc32_u64(gap, endian_load_le64(p + at));
+#pragma GCC unroll 4
+        for (size_t i = 0; i < VECTORS; i++) {
+            __m128i next = _mm_loadu_si128((const void *)(p + GAP_BYTES + 16 * i));
+            if (i == 0) next ^= _mm_cvtsi64_si128((int64_t)gap);
+            v[i] = _mm_clmulepi64_si128(v[i], factors, 0x00) ^
+                   _mm_clmulepi64_si128(v[i], factors, 0x11) ^ next;
+        }
+    }
+    uint64_t sum = 0;
+#pragma GCC unroll 4
+    for (size_t i = 0; i < VECTORS; i++)
+        sum = _mm_crc32_u64(_mm_crc32_u64(sum, (uint64_t)v[i][0]), (uint64_t)v[i][1]);
+    return update_sse42(~(uint32_t)sum, p, len);
+}
 #elif defined(__aarch64__)
 /* The instructions are optional in Armv8.0. gcc and clang disagree on how one function enables
  * their intrinsics, so the assembler is asked directly. */
@@ -99,6 +137,9 @@ uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
 #if defined(__x86_64__)
     if (__builtin_cpu_supports("sse4.2")) {
         bool lanes = len >= BLOCK_BYTES && __builtin_cpu_supports("pclmul");
+        /* Processors from before AVX2 have a slow multiplier. */
+        if (lanes && len >= ROUNDS_FROM_BYTES && __builtin_cpu_supports("avx2"))
+            return update_rounds(crc, data, len);
         return lanes ? update_lanes(crc, data, len) : update_sse42(crc, data, len);
     }
 #elif defined(__aarch64__)
