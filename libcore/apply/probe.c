@@ -12,16 +12,30 @@ static bool may_read(const struct apply_probe *p)
     return p->gate.may_read == NULL || p->gate.may_read(p->gate.arg);
 }
 
+/* Reads by parts, so that a long value needs no memory of its size. */
+static int read_value(struct mvcc_view *v, const struct mvcc_row *row, size_t *whole_bytes)
+{
+    struct backend_part part = {.bytes = BYTES_EMPTY};
+    size_t at = 0;
+    do {
+        const int rc = mvcc_view_part(v, row, at, &part, NULL);
+        if (rc < 0) return rc;
+        at += part.bytes.len;
+    } while (at < part.whole_bytes);
+    *whole_bytes = at;
+    return 0;
+}
+
 static int read_ready(struct apply_probe *p, struct mvcc_range *range, bool values, size_t *at)
 {
     for (struct backend_brief kv; *at < mvcc_range_ready(range); (*at)++) {
         if (!may_read(p)) return E_AGAIN;
         const struct mvcc_row *row = mvcc_range_row(range, *at);
-        int rc = values ? mvcc_view_kv(range->v, row, &kv.bytes, NULL)
+        int rc = values ? read_value(range->v, row, &kv.whole_bytes)
                         : mvcc_view_brief(range->v, row, BACKEND_NEED_VERIFIED, &kv, NULL);
         if (rc < 0) return rc;
         p->rows_left--;
-        p->bytes_left -= (int64_t)(values ? kv.bytes.len : kv.whole_bytes);
+        p->bytes_left -= (int64_t)kv.whole_bytes;
     }
     mvcc_view_rest(range->v);
     return 0;

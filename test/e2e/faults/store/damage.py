@@ -112,10 +112,13 @@ def a_long_response_that_meets_the_row_names_the_damage(folder):
 def a_sole_member_refuses_writes_that_need_the_row(folder):
     m = Member(folder).start()
     pairs = fill(m)
+    put_all(m, {"long": noise(200000, 9)})
     m.stop()
     flip(db(m.start()), noise(9000, 1)[:16])
+    flip(db(m), noise(200000, 9)[-16:])
     before = m.ctl("get", "/", "-w", "fields")
     for command, lines in (
+        (["put", "--ignore-value", "long"], None),
         (["put", "--ignore-value", "/noise/1"], None),
         (["txn"], 'value("/noise/1") = "x"\n\nput a b\n\n\n'),
         (["txn"], "\nput a b\nget / --prefix --sort-by=value\n\n\n"),
