@@ -48,7 +48,8 @@ def streams_hold_no_chunks(folder):
     m = filled(folder, 30, MIB, "--io-threads", "1")
     links = [ask(m, "KV/RangeStream", message((1, "k"), (2, "l"))) for _ in range(30)]
     cost_little(m, links, 10, 48)
-    expect(m.ctl("get", "--prefix", "k") == "".join(f"k{i:07d}\n{'v' * MIB}\n" for i in range(30)), True, "all chunks")
+    listing = "".join(f"k{i:07d}\n{'v' * MIB}\n" for i in range(30))
+    expect(m.ctl("get", "--prefix", "k") == listing, True, "all chunks")
 
 
 def a_list_leaves_no_memory_behind(folder):
