@@ -165,7 +165,6 @@ int wal_extend(struct wal *w, struct errmsg *em);
 
 /* Bytes that are allocated and not written yet, in the current segment and in the next. */
 uint64_t wal_room(const struct wal *w);
-bool wal_has_next(const struct wal *w);
 /* Returns the current segment's file, and its name in `*name`; borrowed until the next save. */
 const struct disk_file *wal_tail_file(const struct wal *w, const char **name);
 

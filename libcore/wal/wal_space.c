@@ -117,11 +117,6 @@ uint64_t wal_room(const struct wal *w)
     return tail_room(w) + (w->next != NULL ? w->next_bytes : 0);
 }
 
-bool wal_has_next(const struct wal *w)
-{
-    return w->next != NULL;
-}
-
 void wal_shrink(struct wal *w, uint64_t keep_bytes)
 {
     const struct disk *d = w->o.disk;
