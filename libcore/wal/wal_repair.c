@@ -133,6 +133,7 @@ static int purge_one(const struct wal_opts *o, const char *path, struct errmsg *
     int rc = d->open(d->arg, path, DISK_WRITE, 0600, &f);
     if (rc < 0) return wal_fs_fail(em, rc, "open", path);
     rc = d->lock(d->arg, f, false);
+    if (rc < 0 && rc != E_LOCKED) wal_fs_fail(em, rc, "lock", path);
     if (rc == 0) {
         rc = d->unlink(d->arg, path);
         if (rc < 0) wal_fs_fail(em, rc, "remove", path);
