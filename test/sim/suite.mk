@@ -16,6 +16,11 @@ SEARCH_PARTS += mutants-search
 mutants-search_NEEDS = $(filter-out %/unit,$(mutants_NEEDS))
 mutants-search_JOBS = $(foreach m,$(call mutant_names,) $(call mutant_names,members/),\
     mutants-search="MUTANTS=$(m) SETS=$(or $(SETS),10) $(SUITE_ENV) $(mutants_COMMAND)")
+# Random mistakes. test/sim/mutants/typos links the tests itself; AT names its places.
+SEARCH_PARTS += typos
+typos_NEEDS = $(UNIT_C:%.c=$(B)/%.o)
+typos_COMMAND = COMPILE='$(CC) $(CFLAGS_ALL)' LINK='$(CC) $(if $(shell command -v ld.gold),-fuse-ld=gold)' \
+    LIBS='$(TESTLIB_O) $(B)/libcore.a -Wl,--as-needed $(PKG_LIBS) $(TEST_LIBS)' test/sim/mutants/typos $(AT)
 
 SIMLIB_O := $(call suite_objects,sim)
 WHOLE_O := $(patsubst %.c,$(B)/%.o,$(sort $(wildcard test/sim/whole/*.c)))
