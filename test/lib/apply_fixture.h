@@ -6,10 +6,13 @@
 
 #include "alarm/alarm.h"
 #include "apply/apply.h"
+#include "auth/live.h"
 #include "base/err.h"
+#include "checked_lock.h"
 #include "lease/lease.h"
 #include "membership/membership.h"
 #include "membershippb.pb-c.h"
+#include "mvcc/mvcc_int.h"
 #include "pb/pack.h"
 #include "test_heap.h"
 
@@ -131,28 +134,12 @@ struct world {
     int64_t quota_bytes;
     uint64_t consistent;
     const struct log *log;
+    struct auth_live *auth_live;
+    char *user; /* that the next requests name, with the present auth revision; NULL: none */
 };
 
-/* The index lock only checks that it is never taken twice, and counts its holds. */
-static struct {
-    bool held;
-    size_t holds;
-} index_lock;
-
-static inline void take_lock(void *arg)
-{
-    assert_false(index_lock.held);
-    index_lock.held = true;
-    index_lock.holds++;
-}
-
-static inline void drop_lock(void *arg)
-{
-    assert_true(index_lock.held);
-    index_lock.held = false;
-}
-
-static const struct rwlock fixture_lock = {take_lock, drop_lock, take_lock, drop_lock, NULL};
+static struct checked_lock index_lock;
+static const struct rwlock fixture_lock = CHECKED_LOCK(&index_lock);
 
 static inline bool world_waits(void *arg, uint64_t request_id)
 {
@@ -210,13 +197,16 @@ static inline int world_start(struct world *w)
                              .waits = world_waits,
                              .waits_arg = w,
                              .log = w->log,
+                             .auth_live = w->auth_live,
                              .alloc = &w->heap.alloc};
     struct apply_start start = {.consistent_index = w->consistent,
                                 .consistent_term = w->consistent == 0 ? 0 : 1,
                                 .members = members,
                                 .alarms = alarms};
     struct errmsg em = {{0}};
+    if (w->auth_live != NULL) start.auth = auth_live_get(w->auth_live);
     if (rc == 0) rc = apply_new(&c, &start, &w->apply, &em);
+    auth_unref(start.auth);
     membership_unref(members);
     alarm_unref(alarms);
     return rc;
@@ -234,6 +224,8 @@ static inline void world_stop(struct world *w)
     w->out.result = NULL;
     apply_free(w->apply);
     lease_free(w->leases);
+    checked_lock_expect_free(&index_lock);
+    assert_false(w->m != NULL && mvcc__pins_taken(w->m));
     mvcc_free(w->m);
     w->apply = NULL;
     w->leases = NULL;
@@ -297,6 +289,8 @@ static inline struct bytes pack_request(struct world *w, Etcdserverpb__InternalR
     Etcdserverpb__RequestHeader h;
     etcdserverpb__request_header__init(&h);
     h.id = ++w->request_id;
+    if (w->user != NULL) h.username = w->user;
+    if (w->user != NULL) h.auth_revision = auth_revision(apply_auth(w->apply));
     r->header = &h;
     struct buf out;
     buf_init(&out, &w->store_heap.alloc, (size_t)1 << 30);

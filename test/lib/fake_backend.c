@@ -37,6 +37,7 @@ struct backend_read {
 };
 
 struct backend_cursor {
+    struct fake_backend *b;
     const struct fake_table *t;
     size_t at;
 };
@@ -45,6 +46,11 @@ static void *must(void *p)
 {
     if (p == NULL) abort();
     return p;
+}
+
+static bool fails(struct fake_backend *b)
+{
+    return b->fail_in > 0 && --b->fail_in == 0;
 }
 
 static void version_drop(struct fake_version *v)
@@ -117,6 +123,7 @@ static struct fake_row *row_new(struct fake_backend *b, struct bytes key, struct
 static int fake_put(struct backend_tx *tx, enum table which, struct bytes key, struct bytes value,
                     struct errmsg *em)
 {
+    if (fails(tx->b)) return E_NOMEM;
     struct fake_table *t = &tx->v->tables[which];
     size_t i = lower(t, key);
     const struct fake_row *row = row_new(tx->b, key, value);
@@ -136,6 +143,7 @@ static int fake_put(struct backend_tx *tx, enum table which, struct bytes key, s
 
 static int fake_del(struct backend_tx *tx, enum table which, struct bytes key, struct errmsg *em)
 {
+    if (fails(tx->b)) return E_NOMEM;
     struct fake_table *t = &tx->v->tables[which];
     size_t i = lower(t, key);
     if (!is_at(t, i, key)) return 0;
@@ -181,7 +189,7 @@ static int fake_read_begin(void *arg, struct backend_read **out, struct errmsg *
 {
     struct fake_backend *b = arg;
     pthread_mutex_lock(&b->mutex);
-    int rc = b->fail_begin;
+    int rc = fails(b) ? E_NOMEM : b->fail_begin;
     b->fail_begin = 0;
     struct fake_version *v = b->now;
     if (rc == 0) {
@@ -206,6 +214,7 @@ static void fake_read_end(struct backend_read *r)
 
 static int fake_get(struct backend_read *r, enum table which, struct bytes key, struct bytes *value)
 {
+    if (fails(r->b)) return E_NOMEM;
     const struct fake_table *t = &r->v->tables[which];
     size_t i = lower(t, key);
     if (!is_at(t, i, key)) return E_NOTFOUND;
@@ -215,8 +224,9 @@ static int fake_get(struct backend_read *r, enum table which, struct bytes key, 
 
 static int fake_cursor_open(struct backend_read *r, enum table which, struct backend_cursor **out)
 {
+    if (fails(r->b)) return E_NOMEM;
     *out = must(malloc(sizeof **out));
-    **out = (struct backend_cursor){&r->v->tables[which], 0};
+    **out = (struct backend_cursor){r->b, &r->v->tables[which], 0};
     return 0;
 }
 
@@ -227,6 +237,7 @@ static void fake_cursor_close(struct backend_cursor *c)
 
 static int cursor_row(const struct backend_cursor *c, struct bytes *k, struct bytes *v)
 {
+    if (fails(c->b)) return E_NOMEM;
     if (c->at >= c->t->count) return E_NOTFOUND;
     if (k != NULL) *k = c->t->rows[c->at]->key;
     if (v != NULL) *v = c->t->rows[c->at]->value;

@@ -21,6 +21,9 @@ struct fake_backend {
     struct fake_row *all;
     size_t open_reads;
     int fail_begin; /* the next read_begin answers this once; 0: none */
+    /* Counts down with each read, put and del, and the call that makes it 0 returns E_NOMEM. Only
+     * for one thread. */
+    size_t fail_in;
 };
 
 void fake_backend_init(struct fake_backend *b);

@@ -13,9 +13,10 @@
 
 #include "base/endian.h"
 #include "base/err.h"
+#include "checked_lock.h"
 #include "fake_backend.h"
 #include "mvcc/compact.h"
-#include "mvcc/mvcc.h"
+#include "mvcc/mvcc_int.h"
 #include "mvcc/view.h"
 #include "pb/kv.h"
 #include "plain_heap.h"
@@ -26,17 +27,13 @@ struct kit {
     struct fake_backend backend;
     struct mvcc *m;
     struct mvcc_opts opts;
+    struct checked_lock checked;
     struct rwlock lock;
     struct alloc alloc;
     uint64_t index;
     struct mvcc_run *run; /* swapped, not retired */
     struct errmsg em;
 };
-
-static void no_lock(void *arg)
-{
-    (void)arg;
-}
 
 UNUSED_FN static void kit_open(struct kit *k)
 {
@@ -51,7 +48,7 @@ UNUSED_FN static void kit_prepare(struct kit *k)
 {
     *k = (struct kit){.alloc = plain_heap};
     fake_backend_init(&k->backend);
-    k->lock = (struct rwlock){no_lock, no_lock, no_lock, no_lock, k};
+    k->lock = (struct rwlock)CHECKED_LOCK(&k->checked);
     k->opts = (struct mvcc_opts){
         .alloc = &k->alloc, .index_lock = &k->lock, .backend = &k->backend.face, .seed = 0x5eed};
 }
@@ -62,8 +59,11 @@ UNUSED_FN static void kit_init(struct kit *k)
     kit_open(k);
 }
 
+/* Every view, hash and hold must have been closed. */
 UNUSED_FN static void kit_deinit(struct kit *k)
 {
+    checked_lock_expect_free(&k->checked);
+    assert_false(k->m != NULL && mvcc__pins_taken(k->m));
     mvcc_free(k->m);
     fake_backend_deinit(&k->backend);
 }

@@ -18,9 +18,11 @@
 #include "alarm/alarm.h"
 #include "base/err.h"
 #include "base/prng.h"
+#include "checked_lock.h"
 #include "etcdserverpb.pb-c.h"
 #include "fake_backend.h"
 #include "lease/lease.h"
+#include "mvcc/mvcc_int.h"
 #include "node/node_apply.h"
 #include "node/node_raft.h"
 #include "pb/pack.h"
@@ -101,7 +103,9 @@ struct member_world {
     size_t first_count; /* the first members have the IDs 1 to this; 0: it is alone */
     bool joins;         /* it begins with an empty log */
 
-    const struct log *raft_log; /* for its messages; may be NULL */
+    const struct log *raft_log;                 /* for its messages; may be NULL */
+    const struct node_apply_observer *observer; /* may be NULL */
+    struct auth_live *logins;                   /* what the raft half checks them by; may be NULL */
     bool (*raft_hook)(struct member_world *w, struct node_raft_output *o);
     bool (*apply_hook)(struct member_world *w, struct node_apply_output *o);
     bool (*majority_has)(uint64_t value);
@@ -128,13 +132,8 @@ struct member_world {
     char fatal[ERRMSG_BYTES_MAX];
 };
 
-static inline void member_no_lock(void *arg)
-{
-    (void)arg;
-}
-
-static struct rwlock member_lock = {member_no_lock, member_no_lock, member_no_lock, member_no_lock,
-                                    NULL};
+static struct checked_lock member_checked;
+static struct rwlock member_lock = CHECKED_LOCK(&member_checked);
 
 #define MEMBER_MUST(cond)                                                                          \
     do {                                                                                           \
@@ -663,6 +662,7 @@ static inline int member_make_raft(struct member_world *w, struct node_disk_stat
                                       .floor_by_size = w->floor_by_size,
                                       .appends_max = w->appends_max,
                                       .log = w->raft_log,
+                                      .auth = w->logins,
                                       .ids = &w->ids,
                                       .status = &w->status,
                                       .alloc = &w->heap.alloc};
@@ -696,6 +696,7 @@ static inline int member_make_apply(struct member_world *w, const struct apply_s
         .name = bytes_str("default"),
         .client_urls = &url,
         .client_url_count = 1,
+        .observer = w->observer,
         .ids = &w->ids,
         .status = &w->status,
     };
@@ -748,6 +749,8 @@ static inline void member_down(struct member_world *w)
     node_raft_free(w->raft);
     node_apply_free(w->apply);
     if (w->run != NULL) mvcc_run_retire(w->mvcc, w->run);
+    checked_lock_expect_free(&member_checked);
+    MEMBER_MUST(w->mvcc == NULL || !mvcc__pins_taken(w->mvcc));
     mvcc_free(w->mvcc);
     lease_free(w->leases);
     membership_unref(w->members);

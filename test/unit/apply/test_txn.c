@@ -452,7 +452,7 @@ static void test_puts_share_holds_of_the_index_lock(void **state)
         index_lock.holds = 0;
         assert_int_equal(feed_txn(&w, t), APPLY_DONE);
         assert_int_equal(index_lock.holds, 4);
-        assert_false(index_lock.held);
+        checked_lock_expect_free(&index_lock);
     }
     world_close(&w);
 }

@@ -146,7 +146,13 @@ static void place(void)
 
 static void lock_place(void *arg)
 {
-    (void)arg;
+    place();
+    checked_lock_read(arg);
+}
+
+static void unlock_place(void *arg)
+{
+    checked_lock_read_done(arg);
     place();
 }
 
@@ -251,7 +257,7 @@ static void rig_start(void)
     rig.real = k->backend.face;
     k->backend.face.read_begin = begin_place;
     k->lock.read = lock_place;
-    if (rig.other == NULL) k->lock.read_done = lock_place; /* else there are enough */
+    if (rig.other == NULL) k->lock.read_done = unlock_place; /* else there are enough */
     kit_open(k);
     rig.value = 0;
     for (int i = 0; i < 2; i++) {

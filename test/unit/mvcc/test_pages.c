@@ -32,10 +32,16 @@ static void fill(struct world *w, int from, int until)
         kit_del(&w->k, key_of(i, key));
 }
 
+static void no_lock(void *arg)
+{
+}
+
 static int set_up(void **state)
 {
     struct world *w = calloc(1, sizeof *w);
-    kit_init(&w->k);
+    kit_prepare(&w->k);
+    w->k.lock.read = w->k.lock.read_done = no_lock; /* several threads read, while none writes */
+    kit_open(&w->k);
     fill(w, 0, KEYS);
     *state = w;
     return 0;

@@ -165,6 +165,59 @@ static void without_its_files_a_leader_goes_even_without_a_successor(void **stat
     cluster_end();
 }
 
+/* --- damage that a commit or a compaction meets ----------------------------------------------- */
+
+static void fail_commit(struct member_world *w)
+{
+    assert_true(w->commit_waits);
+    w->commit_waits = false;
+    node_apply_commit_failed(w->apply, w->run, "a page is damaged");
+    w->run = NULL;
+    w->portion = NULL;
+}
+
+/* Proposes a compaction, and takes `p` up to the commit that stores its mark. */
+static void begin_compaction(struct peer *p)
+{
+    put_many(leader(), 3);
+    ticks(2);
+    p->apply_stuck = true;
+    (void)member_compaction(&other(p, 0)->w, 3);
+    settle();
+    p->apply_stuck = false;
+    member_work(&p->w);
+}
+
+static void a_follower_is_repaired_wherever_its_compaction_fails(void **state)
+{
+    enum { AT_THE_MARK, IN_THE_LISTING, AT_THE_PORTION, PLACES };
+    for (int place = AT_THE_MARK; place < PLACES; place++) {
+        struct peer *odd = other(begin(), 0);
+        begin_compaction(odd);
+        if (place > AT_THE_MARK) member_commit(&odd->w);
+        member_work(&odd->w);
+        if (place > IN_THE_LISTING) member_compact(&odd->w);
+        member_work(&odd->w);
+        if (place == IN_THE_LISTING) {
+            odd->w.job = NULL;
+            node_apply_compact_failed(odd->w.apply);
+        } else {
+            fail_commit(&odd->w);
+        }
+        member_apply_outputs(&odd->w);
+        assert_true(atomic_load(&odd->w.status.damaged));
+        assert_int_equal(atomic_load(&odd->w.status.compaction_stuck), place != AT_THE_MARK);
+        assert_false(node_apply_intact(odd->w.apply));
+        pass(3 * E);
+        assert_int_equal(odd->installs, 1);
+        assert_int_equal(condition(odd).reasons, 0);
+        assert_false(odd->w.status.damaged || odd->w.status.compaction_stuck);
+        assert_string_equal(odd->w.fatal, "");
+        put_many(odd, 2);
+        cluster_end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -176,6 +229,7 @@ int main(void)
         cmocka_unit_test(a_diverged_member_neither_acknowledges_nor_votes_nor_campaigns),
         cmocka_unit_test(without_its_files_a_member_abstains_until_they_return),
         cmocka_unit_test(without_its_files_a_leader_goes_even_without_a_successor),
+        cmocka_unit_test(a_follower_is_repaired_wherever_its_compaction_fails),
     };
     return cmocka_run_group_tests_name("node/damage", tests, NULL, NULL);
 }

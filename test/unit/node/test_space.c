@@ -93,6 +93,47 @@ static void a_write_waits_for_an_allocation_only_if_the_wal_would_soon_end(void 
     assert_true(node_space_wal_grows(&f, 0, false));
 }
 
+static void each_bound_of_a_full_disk_is_exact(void **state)
+{
+    struct node_space_facts f = one_disk(21, 60);
+    assert_int_equal(node_space_entry_bytes(80), 80 + 10 + 64 + 80);
+    assert_int_equal(node_space_entry_bytes(8000), 8000 + 1000 + 64 + 4096);
+    assert_true(node_space_takes_snapshot(&f, 19 * NODE_MIB - 1));
+    assert_false(node_space_takes_snapshot(&f, 19 * NODE_MIB));
+    assert_true(node_space_affords_segment(&f, 13 * NODE_MIB));
+    assert_false(node_space_affords_segment(&f, 13 * NODE_MIB + 1));
+    f.same_disk = false;
+    assert_true(node_space_affords_segment(&f, 21 * NODE_MIB));
+    f.wal_room = NODE_FRUGAL_SEGMENT_BYTES;
+    assert_false(node_space_frugal(&f, SEGMENT, false));
+    f.wal_room--;
+    assert_true(node_space_frugal(&f, SEGMENT, false));
+    assert_false(node_space_frugal(&f, 21 * NODE_MIB, false));
+}
+
+static void free_pages_count_by_half_and_keys_need_their_tombstones(void **state)
+{
+    struct node_space_facts f = one_disk(1, 60);
+    f.store_in_use = 10 * NODE_MIB;
+    assert_int_equal(node_space_store_room(&f), 0);
+    f.store = 14 * NODE_MIB;
+    f.key_count = 1000;
+    assert_int_equal(node_space_store_room(&f), 2 * NODE_MIB - 96000);
+    f.store = 1000 * NODE_MIB;
+    assert_int_equal(node_space_store_room(&f), NODE_BALLAST_BYTES / 2);
+}
+
+static void the_ballast_is_refilled_from_what_the_backlog_leaves(void **state)
+{
+    struct node_space_facts f = {.store_free = 5 * NODE_MIB, .ballast = NODE_MIB};
+    for (f.backlog = 0; f.backlog <= 6 * NODE_MIB; f.backlog += 3 * NODE_MIB) {
+        const int64_t rest = 6 * NODE_MIB - NODE_LEFT_FREE_BYTES - f.backlog;
+        assert_int_equal(node_space_ballast_refill(&f), rest > 0 ? rest : f.ballast);
+    }
+    f.store_free = 99 * NODE_MIB;
+    assert_int_equal(node_space_ballast_refill(&f), NODE_BALLAST_BYTES);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -104,6 +145,9 @@ int main(void)
         cmocka_unit_test(the_wal_keeps_as_much_ahead_as_the_member_holds),
         cmocka_unit_test(a_write_waits_for_an_allocation_only_if_the_wal_would_soon_end),
         cmocka_unit_test(what_does_not_fit_raises_the_alarm_only_without_consent),
+        cmocka_unit_test(each_bound_of_a_full_disk_is_exact),
+        cmocka_unit_test(free_pages_count_by_half_and_keys_need_their_tombstones),
+        cmocka_unit_test(the_ballast_is_refilled_from_what_the_backlog_leaves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -42,6 +42,7 @@ static void on_lock(void *arg)
 {
     if (flips) atomic_store(&w.status.reads_alone, !atomic_load(&w.status.reads_alone));
     flips = false;
+    checked_lock_read(arg);
 }
 
 static int read_view(void)

@@ -44,6 +44,7 @@ struct model {
     struct prng prng;
     struct watch_shard *shards[SHARDS]; /* with an even seed, the first has all streams */
     struct watch_large_set large;
+    struct checked_lock large_checked;
     struct rwlock large_lock;
     struct watch_shard *stepping; /* the other shard may run when this one unlocks */
     size_t waits, cold_tests;
@@ -335,11 +336,17 @@ static void on_unlock(void *arg)
 {
     struct model *m = arg;
     struct watch_shard *outer = m->stepping;
+    checked_lock_write_done(&m->large_checked);
     if (outer == NULL) return;
     m->stepping = NULL;
     for (uint64_t n = pick(m, 6); n > 0; n--)
         m->waits += watch_shard_step(m->shards[outer == m->shards[0]]) == E_AGAIN;
     m->stepping = outer;
+}
+
+static void on_lock(void *arg)
+{
+    checked_lock_write(&((struct model *)arg)->large_checked);
 }
 
 static bool on_has_waited(void *arg)
@@ -547,7 +554,7 @@ static void model_init(struct model *m, uint64_t seed)
                                     .overtaken = on_overtaken,
                                     .progress = on_progress,
                                     .failed = on_failed}};
-    m->large_lock = (struct rwlock){.write = no_lock, .write_done = on_unlock, .arg = m};
+    m->large_lock = (struct rwlock){.write = on_lock, .write_done = on_unlock, .arg = m};
     m->large.lock = &m->large_lock;
     for (size_t i = 0; i < SHARDS; i++)
         assert_int_equal(watch_shard_new(&o, &m->shards[i]), 0);
@@ -567,6 +574,7 @@ static void model_deinit(struct model *m)
     for (size_t i = 0; i < SHARDS; i++)
         watch_shard_free(m->shards[i]);
     watch_large_set_deinit(&m->large);
+    checked_lock_expect_free(&m->large_checked);
     free(m->events);
     kit_deinit(&m->k);
 }

@@ -39,9 +39,8 @@ static struct bytes name(char *out, unsigned number)
 
 static int fill(void **state)
 {
-    static const struct rwlock LOCK = {.write = no_lock, .write_done = no_lock};
     char key[NAME_BYTES];
-    large.lock = &LOCK;
+    large.lock = &kit.lock;
     kit_init(&kit);
     mvcc_entry_begin(kit.m);
     for (unsigned i = 0; i < KEYS; i++)
