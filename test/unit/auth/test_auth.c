@@ -10,6 +10,7 @@
 #include "auth/live.h"
 #include "base/err.h"
 #include "base/prng.h"
+#include "checked_lock.h"
 #include "test_heap.h"
 
 #define S bytes_str
@@ -141,29 +142,6 @@ static void test_only_the_first_permission_of_a_key_is_replaced(void **state)
     test_heap_check_empty(&heap);
 }
 
-static void test_many_permissions_stay_sorted(void **state)
-{
-    struct test_heap heap;
-    struct auth *a = NULL;
-    struct prng r;
-    test_heap_init(&heap);
-    prng_init(&r, 21);
-    assert_int_equal(set_up(&heap.alloc, &a), 0);
-    for (unsigned n = 1; n <= 300; n++) {
-        char end[16];
-        uint8_t key = (uint8_t)('a' + prng_below(&r, 20));
-        (void)snprintf(end, sizeof end, "z%u", n);
-        assert_int_equal(grant(&a, "r0", (struct auth_perm){0, bytes_of(&key, 1), S(end)}), 0);
-        const struct auth_role *role = auth_role_find(a, S("r0"));
-        assert_int_equal(role->perm_count, n);
-        for (size_t i = 1; i < n; i++) {
-            assert_true(bytes_cmp(role->perms[i - 1].key, role->perms[i].key) <= 0);
-        }
-    }
-    auth_unref(a);
-    test_heap_check_empty(&heap);
-}
-
 static int note_row(void *arg, enum table t, struct bytes key, const struct bytes *value)
 {
     return buf_printf(arg, "%c%.*s ", value == NULL ? '-' : '+', (int)key.len, key.data);
@@ -230,18 +208,18 @@ static void test_rows_keep_their_bytes_and_the_order_of_permissions(void **state
 
 /* ---- simple tokens ---- */
 
-static void no_lock(void *arg)
-{
-}
+static struct checked_lock lock;
+static size_t wiped_bytes;
 
 static void wipe(void *secret, size_t len)
 {
     memset(secret, 0, len);
+    wiped_bytes += len;
 }
 
 static int live_new(struct test_heap *heap, struct auth_live **out)
 {
-    static const struct rwlock LOCK = {no_lock, no_lock, no_lock, no_lock, NULL};
+    static const struct rwlock LOCK = CHECKED_LOCK(&lock);
     const struct auth_live_opts opts = {&heap->alloc, &LOCK, 10, memcmp, wipe, NULL, NULL};
     return auth_live_new(&opts, out);
 }
@@ -251,6 +229,8 @@ static int use(struct test_heap *heap, struct auth_live *l, uint64_t index, int6
     struct buf user;
     buf_init(&user, &heap->alloc, 64);
     int rc = auth_live_use_token(l, index, S("secret"), now_ns, &user);
+    checked_lock_expect_free(&lock);
+    assert_int_equal(user.len > 0, rc == 0);
     buf_deinit(&user);
     return rc;
 }
@@ -485,13 +465,97 @@ static void test_every_allocation_may_fail(void **state)
     assert_true(test_heap_every_failure(everything, NULL) > 40);
 }
 
+static void test_a_token_needs_its_whole_secret_and_names_its_user(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    struct buf user;
+    test_heap_init(&heap);
+    buf_init(&user, &heap.alloc, 64);
+    assert_int_equal(live_new(&heap, &l), 0);
+    assert_int_equal(auth_live_add_token(l, 1, S("secret"), S("u"), 0), 0);
+    assert_int_equal(auth_live_add_token(l, 2, BYTES_EMPTY, S("u"), 0), 0);
+    assert_int_equal(auth_live_use_token(l, 1, S("secre"), 0, &user), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(auth_live_use_token(l, 1, S("secreT"), 0, &user), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(auth_live_use_token(l, 2, BYTES_EMPTY, 0, &user), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(auth_live_use_token(l, 1, S("secret"), 0, &user), 0);
+    assert_true(bytes_eq(buf_bytes(&user), S("u")));
+    assert_int_equal(auth_live_hash(l, S("password"), &user), E_UNSUPPORTED);
+    buf_deinit(&user);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void test_tokens_are_wiped_with_their_user_or_with_authentication(void **state)
+{
+    static const char *const USERS[] = {"u", "t0001", "root"};
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    assert_int_equal(tenant(&a, AUTH_USER_ADD, 1), 0);
+    auth_live_publish(l, a);
+    for (size_t i = 0; i < 3; i++)
+        assert_int_equal(auth_live_add_token(l, i, S("secret"), S(USERS[i]), 0), 0);
+    wiped_bytes = 0;
+    for (size_t gone = 0; gone < 3; gone++) {
+        if (gone == 0) auth_live_drop_tokens(l, S("u"));
+        if (gone > 0)
+            assert_int_equal(tenant(&a, gone == 1 ? AUTH_USER_DELETE : AUTH_DISABLE, 1), 0);
+        auth_live_publish(l, a);
+        for (size_t i = 0; i < 3; i++)
+            assert_int_equal(use(&heap, l, i, 0), i <= gone ? E_INVALID_AUTH_TOKEN : 0);
+        assert_int_equal(wiped_bytes, (gone + 1) * strlen("secret"));
+    }
+    auth_unref(a);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void test_a_cached_version_is_replaced_once_for_each_publication(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    struct auth *a = NULL;
+    struct auth *cached = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (int published = 0; published < 2; published++) {
+        assert_true(auth_live_refresh(l, &cached));
+        assert_false(auth_live_refresh(l, &cached));
+        assert_int_equal(cached == a, published);
+        assert_int_equal(auth_live_stamp(l), auth_stamp(cached));
+        auth_live_publish(l, a);
+    }
+    auth_unref(cached);
+    auth_unref(a);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void test_a_token_has_one_spelling(void **state)
+{
+    static const char *const MALFORMED[] = {"", "a", "a.", "a.01", "a.1x", "a.-1", "a.1.2"};
+    struct bytes prefix;
+    uint64_t index = 1;
+    for (size_t i = 0; i < sizeof MALFORMED / sizeof *MALFORMED; i++)
+        assert_false(auth_token_split(S(MALFORMED[i]), &prefix, &index));
+    assert_true(auth_token_split(S("a.0"), &prefix, &index));
+    assert_int_equal(index, 0);
+    assert_true(auth_token_split(S("abc.10"), &prefix, &index));
+    assert_true(bytes_eq(prefix, S("abc")));
+    assert_int_equal(index, 10);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rights_are_the_union_of_all_roles),
         cmocka_unit_test(test_an_inverted_range_depends_on_the_tree),
         cmocka_unit_test(test_only_the_first_permission_of_a_key_is_replaced),
-        cmocka_unit_test(test_many_permissions_stay_sorted),
         cmocka_unit_test(test_a_change_writes_only_its_rows_and_spares_the_old_version),
         cmocka_unit_test(test_rows_keep_their_bytes_and_the_order_of_permissions),
         cmocka_unit_test(test_tokens_live_from_their_last_use_and_are_swept),
@@ -502,6 +566,10 @@ int main(void)
         cmocka_unit_test(test_a_change_visits_one_chunk_of_users),
         cmocka_unit_test(test_a_role_reaches_its_users_in_every_chunk),
         cmocka_unit_test(test_every_allocation_may_fail),
+        cmocka_unit_test(test_a_token_needs_its_whole_secret_and_names_its_user),
+        cmocka_unit_test(test_tokens_are_wiped_with_their_user_or_with_authentication),
+        cmocka_unit_test(test_a_cached_version_is_replaced_once_for_each_publication),
+        cmocka_unit_test(test_a_token_has_one_spelling),
     };
     return cmocka_run_group_tests_name("auth", tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* A cluster of three made-up members, m1 to m3, that answers the queries of a diagnosis. A row of a
- * table says how they differ from healthy ones, and which findings follow. */
+ * table says how they differ from healthy ones, and which findings follow, in any order of them. */
 #ifndef TEST_UNIT_DIAGNOSIS_FIXTURE_H
 #define TEST_UNIT_DIAGNOSIS_FIXTURE_H
 
@@ -14,6 +14,7 @@
 
 #include "base/err.h"
 #include "diagnosis/diagnosis.h"
+#include "plain_heap.h"
 #include "test_heap.h"
 
 enum { SIZE = 3, APPLIED = 5000, REVISION = 100, QUOTA = 1000 * 1000 * 1000, QUERIES_MAX = 16 };
@@ -37,6 +38,10 @@ struct fake {
     const char *version, *error, *metrics, *later_metrics, *peer_url;
     enum list list;
     bool list_changes; /* to the right one */
+    bool unpromoted;   /* it takes itself for a learner, and the lists do not */
+    bool split_off;    /* with `foreign`: it has our ID */
+    bool writes;       /* each status has applied one more entry than the last */
+    uint32_t other_lineages;
 };
 
 struct row {
@@ -47,6 +52,7 @@ struct row {
     const char *findings[SIZE + 1];
     size_t count; /* of members; 0 means SIZE */
     bool strict;
+    bool ordered; /* in another order of the members, other ones are named */
     int64_t own_expires_s;
 };
 
@@ -62,6 +68,7 @@ struct world {
     char errors[SIZE][64], urls[SIZE][32], versions[SIZE][8];
     char *error_of[SIZE], *url_of[SIZE], nothing[1];
     size_t hash_rounds, logins;
+    size_t turn; /* the place of m1 in the cluster and in the lists */
 };
 
 static inline struct bytes metrics_of(const char *text)
@@ -69,11 +76,18 @@ static inline struct bytes metrics_of(const char *text)
     return text == NULL ? BYTES_EMPTY : bytes_of(text, strlen(text) + 1);
 }
 
+static inline size_t place_of(const struct world *w, size_t i)
+{
+    return (i + w->turn) % w->cluster.count;
+}
+
 static inline void make_list(struct world *w, enum list kind)
 {
     w->lists[kind].members = w->pointers[kind];
-    for (size_t i = kind == WITHOUT_M1; i < w->cluster.count; i++) {
+    for (size_t place = 0; place < w->cluster.count; place++) {
+        const size_t i = (place + w->cluster.count - w->turn) % w->cluster.count;
         const struct fake *f = &w->row->m[i];
+        if (i == 0 && kind == WITHOUT_M1) continue;
         w->entries[kind][i] =
             (Etcdserverpb__Member){.id = i + 1,
                                    .name = f->nameless ? w->nothing : w->members[i].name,
@@ -102,13 +116,14 @@ static inline void make_status(struct world *w, size_t i)
                                        .raftappliedindex = APPLIED - f->behind,
                                        .n_errors = f->error != NULL,
                                        .errors = &w->error_of[i],
-                                       .islearner = f->learner,
+                                       .islearner = f->learner || f->unpromoted,
                                        .dbsize = size,
                                        .dbsizeinuse = size - f->unused,
                                        .dbsizequota = QUOTA,
                                        .dbsizeuncompressed = f->uncompressed,
                                        .historyid = f->lineage,
                                        .historycase = f->cause,
+                                       .otherhistories = f->other_lineages,
                                        .datadiffers = f->data_differs};
 }
 
@@ -126,25 +141,37 @@ static inline void make_member(struct world *w, size_t i)
     (void)snprintf(w->urls[i], sizeof w->urls[i], "%s",
                    f->peer_url != NULL ? f->peer_url : "http://host:2380");
     w->url_of[i] = w->urls[i];
-    w->cluster.members[i] = m;
+    w->cluster.members[place_of(w, i)] = m;
     make_status(w, i);
     if (f->down < 0) m->metrics = metrics_of(f->metrics);
+    if (f->split_off) m->split_off = &w->statuses[i][0];
     if (f->down < 0 || f->unstarted || f->foreign) return;
     m->status = &w->statuses[i][0];
     m->proxy = f->proxy;
     m->knows_root = f->knows_root;
     if (f->proxy) m->id = 0;
-    if (!f->learner && !f->proxy && f->list != NO_LIST) m->members = &w->lists[f->list];
+    if (!f->learner && !f->unpromoted && !f->proxy && f->list != NO_LIST)
+        m->members = &w->lists[f->list];
     w->cluster.has_members |= m->members != NULL;
 }
 
-static inline void make_world(struct world *w, const struct row *row)
+static inline size_t count_of(const struct row *row)
 {
-    *w = (struct world){.row = row, .cluster.count = row->count != 0 ? row->count : SIZE};
+    return row->count != 0 ? row->count : SIZE;
+}
+
+static inline void make_turned_world(struct world *w, const struct row *row, size_t turn)
+{
+    *w = (struct world){.row = row, .cluster.count = count_of(row), .turn = turn};
     for (size_t i = 0; i < w->cluster.count; i++)
         make_member(w, i);
     for (enum list kind = 0; kind < LISTS; kind++)
         make_list(w, kind);
+}
+
+static inline void make_world(struct world *w, const struct row *row)
+{
+    make_turned_world(w, row, 0);
 }
 
 static inline void read_at(struct world *w, size_t i, int rc)
@@ -165,8 +192,8 @@ static inline void hash_at(struct world *w, struct diagnosis *d, size_t i)
     if (diagnosis_lacks_revision(d, &w->members[i])) return;
     w->hashes[i].hash = f->hash;
     w->hashes[i].compact_revision = later ? f->later_compacted : f->compacted;
-    d->answers[i].hash = f->hash_rc == 0 ? &w->hashes[i] : NULL;
-    d->answers[i].hash_rc = f->hash_rc;
+    d->answers[place_of(w, i)].hash = f->hash_rc == 0 ? &w->hashes[i] : NULL;
+    d->answers[place_of(w, i)].hash_rc = f->hash_rc;
 }
 
 static inline void answer(struct world *w, struct diagnosis *d, enum diagnosis_query query,
@@ -174,7 +201,7 @@ static inline void answer(struct world *w, struct diagnosis *d, enum diagnosis_q
 {
     const struct fake *f = &w->row->m[i];
     struct diagnosis_member *m = &w->members[i];
-    struct diagnosis_answer *a = &d->answers[i];
+    struct diagnosis_answer *a = &d->answers[place_of(w, i)];
     if (query == DIAGNOSIS_EMPTY_LOGIN) {
         assert_int_equal(w->logins++, 0);
         a->login_rc = f->empty_password ? 0 : f->login_rc < 0 ? f->login_rc : E_AUTH_NOT_ENABLED;
@@ -182,7 +209,9 @@ static inline void answer(struct world *w, struct diagnosis *d, enum diagnosis_q
     }
     assert_non_null(m->status);
     a->earlier = m->status;
-    m->status = &w->statuses[i][m->status == &w->statuses[i][0]];
+    Etcdserverpb__StatusResponse *now = &w->statuses[i][m->status == &w->statuses[i][0]];
+    if (f->writes) now->raftindex = now->raftappliedindex = a->earlier->raftappliedindex + 1;
+    m->status = now;
     if (query == DIAGNOSIS_SAMPLE) {
         read_at(w, i, f->read_rc);
         m->metrics = metrics_of(f->metrics);
@@ -205,7 +234,7 @@ static inline size_t examine(struct world *w, struct diagnosis *d)
         assert_true(count < QUERIES_MAX);
         w->hash_rounds += q == DIAGNOSIS_HASH;
         for (size_t i = 0; i < w->cluster.count; i++) {
-            if (d->asked[i]) answer(w, d, q, i);
+            if (d->asked[place_of(w, i)]) answer(w, d, q, i);
         }
         if (q != DIAGNOSIS_CERTIFICATES) continue;
         d->now_s = NOW_S;
@@ -238,6 +267,25 @@ static inline void expect_finding(const char *row, const struct diagnosis_findin
                  expected != NULL ? expected : "nothing more", head.text, text.text);
 }
 
+/* Returns a number that stands for the check's severities and members, in whatever order. */
+static inline uint64_t verdicts_of(const char *check, const struct row *row, size_t turn)
+{
+    const struct diagnosis_limits limits = limits_of(row);
+    struct world w;
+    uint64_t counts = 0; /* four bits for each pair */
+    make_turned_world(&w, row, turn);
+    struct diagnosis *d = diagnosis_new(&plain_heap, &w.cluster, &limits);
+    (void)examine(&w, d);
+    const struct diagnosis_finding *findings = (const void *)d->findings.data;
+    for (size_t i = 0; i < d->findings.len / sizeof *findings; i++) {
+        const struct diagnosis_finding *f = &findings[i];
+        const size_t who = f->member == NULL ? SIZE : (size_t)(f->member - w.members);
+        if (strcmp(f->check, check) == 0) counts += UINT64_C(1) << (16 * who + 4 * f->severity);
+    }
+    diagnosis_free(d);
+    return counts;
+}
+
 static inline void expect_row(const char *check, const struct row *row)
 {
     const struct diagnosis_limits limits = limits_of(row);
@@ -258,6 +306,10 @@ static inline void expect_row(const char *check, const struct row *row)
         fail_msg("%s: \"%s\" is missing", row->name, row->findings[seen]);
     diagnosis_free(d);
     test_heap_check_empty(&heap);
+    for (size_t turn = 1; !row->ordered && turn < count_of(row); turn++) {
+        if (verdicts_of(check, row, turn) != verdicts_of(check, row, 0))
+            fail_msg("%s: the findings differ with m1 in place %zu", row->name, turn);
+    }
 }
 
 #define EXPECT_ROWS(check, rows)                                                                   \

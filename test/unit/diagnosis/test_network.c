@@ -53,6 +53,31 @@ static void the_peers_reports_outweigh_the_dials(void **state)
          .m = {[0] = {.list = NO_LIST}},
          .count = 1,
          .findings = {"skipped -: are not known"}},
+        {.name = "two peers miss it",
+         .m = {{.metrics = "etcd_server_id{server_id=\"1\"} 1\n"
+                           "etcd_network_peer_reachable{To=\"2\"} 1\n"},
+               {.metrics = "etcd_server_id{server_id=\"2\"} 1\n"
+                           "etcd_network_peer_reachable{To=\"1\"} 1\n"}},
+         .findings = {"warning m3: m1, m2 cannot reach it at its peer URL http://host:2380 |"}},
+        {.name = "those that take no part are not missed",
+         .m = {{.metrics = "etcd_server_id{server_id=\"1\"} 1\n"},
+               {.brief = true},
+               {.other_lineages = 1}},
+         .findings = {"ok -: 3 of 3"}},
+        {.name = "nor does a closed one miss others",
+         .m = {{.error = "condition:diverged", .metrics = "etcd_server_id{server_id=\"1\"} 1\n"}},
+         .findings = {"ok -: 3 of 3"}},
+        {.name = "it has not started",
+         .m = {{.metrics = "etcd_server_id{server_id=\"1\"} 1\n"}, {.unstarted = true}},
+         .count = 2,
+         .findings = {"ok -: 1 of 1"}},
+        {.name = "the only one that serves refuses",
+         .m = {{.dial_rc = E_CONNREFUSED}},
+         .count = 1,
+         .findings = {"warning m1: nothing listens"}},
+        {.name = "white space",
+         .m = {{.peer_url = "http://host:2380 "}},
+         .findings = {"warning -: member 1: it begins or ends with white space"}},
     };
     EXPECT_ROWS("peer-urls", ROWS);
 }
@@ -73,6 +98,14 @@ static void a_round_trip_needs_three_probes(void **state)
          .m = {[0] = {.metrics = "etcd_network_peer_round_trip_time_seconds_count{To=\"2\"} 3\n"
                                  "etcd_network_peer_round_trip_time_seconds_sum{To=\"2\"} 0.15\n"}},
          .findings = {"ok -: at most 50.0 ms"}},
+        {.name = "at the limit",
+         .m = {{.metrics = "etcd_network_peer_round_trip_time_seconds_count{To=\"2\"} 3\n"
+                           "etcd_network_peer_round_trip_current_seconds{To=\"2\"} 0.1\n"}},
+         .findings = {"ok -: at most 100.0 ms"}},
+        {.name = "one learner",
+         .m = {{.learner = true}},
+         .count = 1,
+         .findings = {"skipped -: no member reports"}},
     };
     EXPECT_ROWS("peer-latency", ROWS);
 }
@@ -107,6 +140,25 @@ static void the_first_expiry_counts(void **state)
          .count = 1,
          .own_expires_s = 1,
          .findings = {"broken -: CN=own"}},
+        {.name = "this second",
+         .m = {{.expires_s = NOW_S,
+                .metrics =
+                    "etcd_server_tls_client_certificate_expiry_timestamp_seconds 1800000000\n"}},
+         .findings = {"warning m1: a certificate expires on 2027-01-15",
+                      "warning m1: client's certificate expires on"}},
+        {.name = "a client's is judged by itself",
+         .m = {{.expires_s = NOW_S - 1,
+                .metrics =
+                    "etcd_server_tls_client_certificate_expiry_timestamp_seconds 1900000000\n"}},
+         .findings = {"broken m1: expired on 2027-01-15"}},
+        {.name = "2100 is no leap year, but 2000 was",
+         .m = {{.expires_s = INT64_C(4107542400)}},
+         .own_expires_s = 951782400,
+         .findings = {"broken -: expired on 2000-02-29"}},
+        {.name = "2100",
+         .m = {{.expires_s = INT64_C(4107542400)}},
+         .findings = {"ok -: 2100-03-01"}},
+        {.name = "nobody responds", .m = {{.down = E_TIMEOUT}}, .count = 1},
     };
     EXPECT_ROWS("certificates", ROWS);
 }

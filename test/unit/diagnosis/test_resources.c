@@ -6,22 +6,48 @@ static void an_alarm_gets_its_likely_cause(void **state)
     static const struct row ROWS[] = {
         {.name = "healthy", .findings = {"ok -: none is active"}},
         {.name = "quota",
+         .ordered = true,
          .m = {[0] = {.error = "memberID:1 alarm:NOSPACE", .size = QUOTA}},
          .findings = {"broken -: NOSPACE on m1: puts are refused; its store is at 100% of the "
                       "quota of 1.0 GB"}},
         {.name = "large put",
+         .ordered = true,
          .m = {[0] = {.error = "memberID:1 alarm:NOSPACE"}},
          .findings = {"broken -: whether the largest writes fit"}},
         {.name = "disk",
+         .ordered = true,
          .m = {[0] = {.error = "memberID:1 alarm:NOSPACE",
                       .metrics = "etcd_server_disk_room_bytes 1000\n"}},
          .findings = {"broken -: because its disk is full"}},
         {.name = "of a silent member",
+         .ordered = true,
          .m = {[0] = {.down = E_DEADLINE_EXCEEDED}, [1] = {.error = "memberID:1 alarm:NOSPACE"}},
          .findings = {"broken -: check that member's disk and quota"}},
         {.name = "corrupt",
+         .ordered = true,
          .m = {[0] = {.error = "memberID:9 alarm:CORRUPT"}},
          .findings = {"broken -: CORRUPT on an unknown member"}},
+        {.name = "at the warning's limit, with just enough disk",
+         .m = {{.error = "memberID:1 alarm:NOSPACE",
+                .size = QUOTA / 100 * 80,
+                .metrics = "etcd_server_disk_room_bytes 4194304\n"}},
+         .count = 1,
+         .findings = {"broken -: see with `du`"}},
+        {.name = "of another member",
+         .ordered = true,
+         .m = {{.error = "memberID:2 alarm:NOSPACE"}, {.error = "condition:disk_full"}},
+         .findings = {"broken -: NOSPACE on m2: puts are refused, because its disk"}},
+        {.name = "without an ID",
+         .m = {{.error = "alarm:CORRUPT"}},
+         .count = 1,
+         .findings = {"broken -: CORRUPT on an unknown member"}},
+        {.name = "the newest member is asked",
+         .m = {{.behind = 1}, {.error = "memberID:2 alarm:CORRUPT"}, {.behind = 1}},
+         .findings = {"broken -: CORRUPT on m2"}},
+        {.name = "a closed one is not",
+         .m = {{.error = "condition:diverged"}, {.error = "memberID:2 alarm:CORRUPT", .behind = 1}},
+         .count = 2,
+         .findings = {"broken -: CORRUPT on m2"}},
     };
     EXPECT_ROWS("alarms", ROWS);
 }
@@ -48,6 +74,12 @@ static void a_condition_is_broken_if_it_fails_probes(void **state)
         {.name = "repaired",
          .m = {[0] = {.metrics = "etcd_mvcc_db_damaged_reads_total 1\n"
                                  "etcd_mvcc_db_damaged 0\n"}},
+         .findings = {"ok -: no member"}},
+        {.name = "damage is reported once",
+         .m = {{.error = "condition:store_damaged", .metrics = "etcd_mvcc_db_damaged 1\n"}},
+         .findings = {"broken m1: has stepped aside"}},
+        {.name = "an alarm is no condition",
+         .m = {{.error = "memberID:1 alarm:NOSPACE"}},
          .findings = {"ok -: no member"}},
     };
     EXPECT_ROWS("condition", ROWS);
@@ -93,6 +125,28 @@ static void the_quota_warns_before_it_is_full(void **state)
         {.name = "exhausted",
          .m = {[0] = {.metrics = "etcd_server_quota_compaction_exhausted 1\n"}},
          .findings = {"warning m1: only the last minute"}},
+        {.name = "uncompressed it just fits",
+         .m = {{.uncompressed = QUOTA}},
+         .findings = {"ok -: at 1% of its quota |"}},
+        {.name = "one finding for a full store",
+         .m = {{.size = QUOTA,
+                .unused = QUOTA / 4,
+                .metrics = "etcd_server_quota_compaction_exhausted 1\n"},
+               {.size = QUOTA, .metrics = "etcd_server_quota_reserve_stage 1\n"},
+               {.size = QUOTA}},
+         .findings = {"warning m1: it uses 75% of the quota of 1.0 GB",
+                      "warning m2: at 100% of the quota, its", "warning m3: is 100% of the quota"}},
+        {.name = "the history of the first that serves",
+         .m = {{.read_rc = E_TIMEOUT, .metrics = "etcd_debugging_mvcc_current_revision 3\n"},
+               {.metrics = "etcd_debugging_mvcc_current_revision 4\n"},
+               {.metrics = "etcd_debugging_mvcc_current_revision 5\n"}},
+         .findings = {"ok -: history: 4 revisions |"}},
+        {.name = "not that of a closed one",
+         .m = {{.error = "condition:diverged",
+                .metrics = "etcd_debugging_mvcc_current_revision 3\n"},
+               {.metrics = "etcd_debugging_mvcc_current_revision 1\n"
+                           "etcd_debugging_mvcc_compact_revision 1\n"}},
+         .findings = {"ok -: history: 0 revisions |"}},
     };
     EXPECT_ROWS("quota", ROWS);
 }
@@ -105,6 +159,22 @@ static void memory_is_judged_by_its_stage(void **state)
          .m = {[0] = {.metrics = "etcd_server_memory_shedding 1\n"},
                [1] = {.metrics = "etcd_server_memory_shedding 2\n"}},
          .findings = {"warning m1: large requests", "broken m2: writes, ranges"}},
+        {.name = "its uses",
+         .m = {[1] = {.metrics = "etcd_server_memory_shedding 1\n"
+                                 "etcd_server_memory_limit_bytes 9000\n"
+                                 "etcd_server_memory_resident_bytes 8000\n"
+                                 "etcd_server_memory_in_use_bytes 7000\n"
+                                 "etcd_server_memory_index_bytes 2000\n"
+                                 "etcd_debugging_mvcc_keys_total 3\n"
+                                 "etcd_debugging_mvcc_watcher_total 4\n"}},
+         .findings = {"warning m2: limit of 9.0 kB; it uses 8.0 kB: 2.0 kB for the index of 3 "
+                      "keys; 5.0 kB for 4 "
+                      "watchers, leases, connections and requests; 1.0 kB for libraries"}},
+        {.name = "no use is negative",
+         .m = {{.metrics = "etcd_server_memory_shedding 1\n"
+                           "etcd_server_memory_index_bytes 2000\n"}},
+         .findings =
+             {"warning m1: limit of 0 B; it uses 0 B: 2.0 kB for the index of 0 keys; 0 B for"}},
     };
     EXPECT_ROWS("memory", ROWS);
 }
@@ -121,6 +191,7 @@ static void free_pages_must_be_many_and_half_of_the_store(void **state)
         {.name = "both",
          .m = {[0] = {.size = QUOTA, .unused = QUOTA / 2}},
          .findings = {"warning m1: 500 MB of its store of 1.0 GB"}},
+        {.name = "none", .findings = {"ok -: at most 0 B"}},
     };
     EXPECT_ROWS("reclaimable", ROWS);
 }
@@ -149,6 +220,18 @@ static void syncs_are_judged_by_their_99th_percentile(void **state)
                                  "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.03\"} 100\n"}},
          .count = 1,
          .findings = {"warning m1: since it started is 20.0 ms"}},
+        {.name = "one at the limit, and one with few",
+         .m = {{.metrics = "etcd_disk_wal_fsync_duration_seconds_count 1\n"},
+               {.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"
+                           "etcd_disk_wal_fsync_recent_p99_seconds 0.01\n"}},
+         .count = 2,
+         .findings = {"ok -: at most 10.0 ms"}},
+        {.name = "a fast and a slow one",
+         .m = {{.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"},
+               {.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"
+                           "etcd_disk_wal_fsync_recent_p99_seconds 2\n"}},
+         .count = 2,
+         .findings = {"warning m2: 2000.0 ms"}},
     };
     EXPECT_ROWS("sync-latency", ROWS);
 }

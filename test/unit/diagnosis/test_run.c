@@ -1,6 +1,6 @@
 /* The run as a whole: its queries, its skipped checks, and its memory. */
+#include "diagnosis/links.h"
 #include "fixture.h"
-#include "plain_heap.h"
 
 static void a_healthy_cluster_needs_five_queries(void **state)
 {
@@ -10,6 +10,11 @@ static void a_healthy_cluster_needs_five_queries(void **state)
     make_world(&w, &ROW);
     struct diagnosis *d = diagnosis_new(&plain_heap, &w.cluster, &limits);
     assert_int_equal(examine(&w, d), 5);
+    assert_int_equal(d->skipped_count, 3); /* which need metrics */
+    assert_false(diagnosis_links_down(&w.cluster));
+    w.members[1].metrics = metrics_of("etcd_server_id{server_id=\"2\"} 1\n"
+                                      "etcd_network_peer_reachable{To=\"3\"} 1\n");
+    assert_true(diagnosis_links_down(&w.cluster));
     assert_int_equal(diagnosis_next(d), DIAGNOSIS_DONE);
     diagnosis_free(d);
 }

@@ -50,6 +50,15 @@ static void a_silent_member_gets_its_cause(void **state)
          .m = {[0] = {.learner = true}},
          .count = 1,
          .findings = {"warning -: only the given endpoints"}},
+        {.name = "other denials",
+         .m = {{.down = E_PERMISSION_DENIED}, {.down = E_INVALID_AUTH_TOKEN}},
+         .findings = {"warning m1: refuses the request", "warning m2: refuses the request"}},
+        {.name = "a metric without a name comes first",
+         .m = {{.down = E_TIMEOUT,
+                .metrics = "etcd_server_awaited_initial_member{member=\"} 1\n"
+                           "etcd_server_awaited_initial_member{member=\"b\"} 1\n"}},
+         .count = 1,
+         .findings = {"broken m1: initial members b |"}},
     };
     EXPECT_ROWS("reachability", ROWS);
 }
@@ -94,6 +103,26 @@ static void only_a_read_proves_a_leader(void **state)
          .m = {[0] = {.down = E_DEADLINE_EXCEEDED},
                [1] = {.down = E_DEADLINE_EXCEEDED},
                [2] = {.down = E_DEADLINE_EXCEEDED}}},
+        {.name = "only a learner without a leader",
+         .m = {{.learner = true, .leaderless = true}},
+         .count = 1,
+         .findings = {"broken -: no working leader"}},
+        {.name = "a learner proves nothing beside voters",
+         .m = {{.read_rc = E_TIMEOUT}, {.learner = true}},
+         .count = 2,
+         .findings = {"broken -: no working leader"}},
+        {.name = "no user and no leader",
+         .m = {{.read_rc = E_USER_EMPTY, .leaderless = true}},
+         .count = 1,
+         .findings = {"broken -: no working leader"}},
+        {.name = "one refuses the user",
+         .m = {{.read_rc = E_TIMEOUT}, {.read_rc = E_USER_EMPTY}},
+         .count = 2,
+         .findings = {"warning -: m1 is reported to lead"}},
+        {.name = "a closed and a slow one",
+         .m = {{.error = "condition:store_damaged", .read_rc = E_STEPPED_ASIDE},
+               {.read_rc = E_TIMEOUT}},
+         .findings = {"warning m2: cannot serve"}},
     };
     EXPECT_ROWS("leader", ROWS);
 }
@@ -107,10 +136,19 @@ static void versions_must_agree_but_releases_need_not(void **state)
          .findings = {"ok -: releases: m1 0.8.0 (abc), m2 unknown, m3 unknown"}},
         {.name = "newer",
          .m = {[2] = {.version = "3.7.9"}},
+         .ordered = true,
          .findings = {"warning m3: runs 3.7.9, but m1 runs 3.7.1"}},
         {.name = "brief status",
-         .m = {[2] = {.brief = true}},
+         .m = {[2] = {.brief = true, .behind = APPLIED}},
          .findings = {"ok -: all serve etcd 3.7.1"}},
+        {.name = "one release",
+         .m = {{.metrics = "etcd_server_build_info{commit=\"abc\",release=\"0.8.0\"} 1\n"}},
+         .count = 1,
+         .findings = {"ok -: 3.7.1; release 0.8.0 (abc) |"}},
+        {.name = "the second release differs",
+         .m = {[1] = {.metrics = "etcd_server_build_info{commit=\"abc\",release=\"0.8.0\"} 1\n"}},
+         .findings = {"ok -: releases: m1 unknown, m2 0.8.0 (abc), m3 unknown |"}},
+        {.name = "all are brief", .m = {{.brief = true}}, .count = 1},
     };
     EXPECT_ROWS("versions", ROWS);
 }
@@ -127,6 +165,16 @@ static void lag_warns_above_its_limit(void **state)
         {.name = "closed",
          .m = {[2] = {.behind = 2000, .error = "condition:diverged", .read_rc = E_STEPPED_ASIDE}},
          .findings = {"ok -: at most 0 entries"}},
+        {.name = "a closed one and one behind",
+         .m = {{.behind = 2000, .error = "condition:diverged"}, {.behind = 1500}},
+         .findings = {"warning m2: is 1500 entries"}},
+        {.name = "a closed one is ahead",
+         .m = {{.error = "condition:diverged"}, {.behind = 1500}},
+         .count = 2,
+         .findings = {"ok -: at most 0 entries"}},
+        {.name = "writes are no lag",
+         .m = {{.writes = true}, {.behind = 7}},
+         .findings = {"ok -: at most 7 entries"}},
     };
     EXPECT_ROWS("raft-lag", ROWS);
 }

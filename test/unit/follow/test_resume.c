@@ -1,10 +1,12 @@
 /* Resume files: what their identity remembers, and when it does not apply. */
+#include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -20,19 +22,38 @@ struct world {
     char path[TEMPDIR_PATH_BYTES_MAX], identity[TEMPDIR_PATH_BYTES_MAX];
     struct resume r;
     struct client_watcher watcher;
-    int warnings;
+    int warnings, free_fd;
+    struct errmsg warning, em;
 };
 
 static void count_warning(void *arg, const char *text)
 {
-    ((struct world *)arg)->warnings++;
+    struct world *w = arg;
+    w->warnings++;
+    errmsg_set(&w->warning, "%s", text);
+}
+
+static int lowest_free_fd(void)
+{
+    const int fd = dup(STDERR_FILENO);
+    assert_int_equal(close(fd), 0);
+    return fd;
+}
+
+/* Compares a message that has the file's path in it. */
+static void expect_text(const struct world *w, struct errmsg seen, const char *before,
+                        const char *after)
+{
+    struct errmsg expected;
+    errmsg_set(&expected, "%s%s%s", before, w->path, after);
+    assert_string_equal(seen.text, expected.text);
 }
 
 static int load(struct world *w, const char *key)
 {
     w->r = (struct resume){.path = w->path, .warn = count_warning, .warn_arg = w};
     w->watcher = (struct client_watcher){.key = bytes_str(key)};
-    return resume_load(&w->r, &w->watcher, &(struct errmsg){""});
+    return resume_load(&w->r, &w->watcher, &w->em);
 }
 
 static void write_file(const char *path, const char *text)
@@ -44,7 +65,7 @@ static void write_file(const char *path, const char *text)
 static int set_up(void **state)
 {
     static struct world w;
-    w = (struct world){0};
+    w = (struct world){.free_fd = lowest_free_fd()};
     tempdir_init(&w.dir);
     (void)tempdir_path(&w.dir, "rev", w.path);
     write_file(tempdir_path(&w.dir, "rev.identity", w.identity), "");
@@ -57,6 +78,7 @@ static int set_up(void **state)
 
 static int tear_down(void **state)
 {
+    assert_int_equal(lowest_free_fd(), ((struct world *)*state)->free_fd);
     tempdir_deinit(&((struct world *)*state)->dir);
     return 0;
 }
@@ -82,6 +104,7 @@ static void the_event_of_other_keys_is_not_checked(void **state)
     assert_int_equal(w->r.cluster_id, CLUSTER.id);
     assert_int_equal(w->r.mark.revision, 0);
     assert_int_equal(w->warnings, 1);
+    expect_text(w, w->warning, "", " was last used for other keys; continuing after it");
 }
 
 static void a_number_from_a_script_has_no_identity(void **state)
@@ -96,11 +119,19 @@ static void a_number_from_a_script_has_no_identity(void **state)
 
 static void other_text_is_refused(void **state)
 {
-    static const char *const TEXTS[] = {"", "0", "-1", "x", "1 2", "9223372036854775807"};
+    static const char *const TEXTS[] = {
+        "",
+        "0",
+        "-1",
+        "x",
+        "1 2",
+        "9223372036854775807",
+        "00000000000000000000000000000000000000000000000000000000000000001"};
     struct world *w = *state;
     for (size_t i = 0; i < sizeof TEXTS / sizeof *TEXTS; i++) {
         write_file(w->path, TEXTS[i]);
         assert_int_equal(load(w, "key"), E_INVAL);
+        expect_text(w, w->em, "", " does not hold a revision; remove it or name another file");
     }
 }
 
@@ -115,6 +146,111 @@ static void an_identity_may_have_more_lines_but_no_higher_format(void **state)
     assert_int_equal(load(w, "key"), E_UNSUPPORTED);
 }
 
+static int save(struct world *w, struct resume_cluster cluster, int64_t revision)
+{
+    return resume_save(&w->r, cluster, revision, &w->em);
+}
+
+static void the_identity_fits_the_file_before_and_after_a_save(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(save(w, CLUSTER, 1), 0);
+    for (int crashed = 0; crashed < 2; crashed++) {
+        assert_int_equal(load(w, "key"), 0);
+        assert_int_equal(w->watcher.next, crashed ? 10 : 2);
+        assert_true(w->r.cluster_id == CLUSTER.id && !w->r.is_awaited);
+        write_file(w->path, "9");
+    }
+}
+
+static void a_save_writes_only_what_has_changed(void **state)
+{
+    static const struct resume_cluster CHANGED[] = {{12, 22, 9}, {12, 23, 9}, {12, 23, 8}};
+    struct world *w = *state;
+    assert_int_equal(unlink(w->path) + unlink(w->identity), 0);
+    assert_int_equal(save(w, CLUSTER, 9), 0);
+    assert_int_equal(save(w, CLUSTER, 0), 0);
+    assert_int_equal(resume_save(&(struct resume){0}, CLUSTER, 10, &w->em), 0);
+    assert_int_equal(access(w->identity, F_OK), -1);
+    for (size_t i = 0; i < sizeof CHANGED / sizeof *CHANGED; i++) {
+        assert_int_equal(save(w, CHANGED[i], 9), 0);
+        assert_int_equal(unlink(w->identity), 0);
+    }
+    assert_int_equal(access(w->path, F_OK), -1);
+    assert_int_equal(w->warnings, 1);
+    expect_text(w, w->warning, "", " was last used for another cluster; continuing after it");
+}
+
+static void a_revision_beyond_the_cluster_stays_awaited(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(save(w, CLUSTER, 10), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_true(w->r.is_awaited);
+}
+
+static void a_refusal_lasts_until_a_script_writes_the_file(void **state)
+{
+    struct world *w = *state;
+    const struct timespec first[] = {{5, 1}, {5, 1}};
+    const struct timespec second[] = {{5, 2}, {5, 2}};
+    assert_int_equal(utimensat(AT_FDCWD, w->path, first, 0), 0);
+    w->em = (struct errmsg){"gap"};
+    resume_refuse(&w->r, &(struct follower){.gap = FOLLOW_RESTORED}, &w->em);
+    expect_text(w, w->em, "gap; read the keys again and remove ", "");
+    assert_int_equal(load(w, "key"), 0);
+    assert_int_equal(w->r.cluster_id, CLUSTER.id);
+    assert_int_equal(utimensat(AT_FDCWD, w->path, second, 0), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_int_equal(w->r.cluster_id, 0);
+    assert_int_equal(save(w, (struct resume_cluster){12, 23, 10}, 10), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_true(w->r.cluster_id == 12 && w->warnings == 0);
+    resume_refuse(&w->r, &(struct follower){.gap = FOLLOW_COMPACTED}, &w->em);
+    expect_text(w, w->em,
+                "the revision to resume at has been compacted; read the keys again and remove ",
+                "");
+}
+
+#define NUMBER(digit) "000000000000000" digit
+
+static void an_identity_needs_its_first_five_numbers(void **state)
+{
+    static const char *const TEXTS[] = {
+        NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("9") " " NUMBER("0") "\n" NUMBER(
+            "0") " " NUMBER("5") "\n",
+        NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("9") "\n",
+        NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("x") " " NUMBER("0") "\n",
+    };
+    struct world *w = *state;
+    for (size_t i = 0; i < sizeof TEXTS / sizeof *TEXTS; i++) {
+        write_file(w->identity, TEXTS[i]);
+        assert_int_equal(load(w, "key"), 0);
+        assert_int_equal(w->r.cluster_id, i == 0 ? CLUSTER.id : 0);
+        assert_int_equal(w->r.lineage, 0); /* 0.7.0 leaves the rest of a longer line */
+    }
+    assert_int_equal(unlink(w->identity), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_true(w->r.cluster_id == 0 && w->watcher.next == 10);
+}
+
+static void a_file_that_cannot_be_used_is_named(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(unlink(w->identity) + mkdir(w->identity, 0700), 0);
+    const int rc = save(w, CLUSTER, 10);
+    struct errmsg cause;
+    errmsg_set(&cause, ".identity: %s", err_text(rc));
+    expect_text(w, w->em, "cannot write the resume file: ", cause.text);
+    assert_true(rc < 0 && w->r.revision == 9);
+    assert_int_equal(load(w, "key"), 0);
+    assert_int_equal(w->watcher.next, 10);
+    assert_int_equal(unlink(w->path) + mkdir(w->path, 0700), 0);
+    w->em.text[0] = '\0';
+    assert_true(load(w, "key") < 0);
+    assert_non_null(strstr(w->em.text, w->path));
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -124,6 +260,12 @@ int main(void)
         CASE(the_event_of_other_keys_is_not_checked),
         CASE(a_number_from_a_script_has_no_identity),
         CASE(other_text_is_refused),
+        CASE(the_identity_fits_the_file_before_and_after_a_save),
+        CASE(a_save_writes_only_what_has_changed),
+        CASE(a_revision_beyond_the_cluster_stays_awaited),
+        CASE(a_refusal_lasts_until_a_script_writes_the_file),
+        CASE(an_identity_needs_its_first_five_numbers),
+        CASE(a_file_that_cannot_be_used_is_named),
         CASE(an_identity_may_have_more_lines_but_no_higher_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

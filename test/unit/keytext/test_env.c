@@ -76,6 +76,14 @@ static void each_dialect_has_its_own_reading(void **state)
                 {"A=\"x\" y", {NULL, NULL, "xy", "\"x\" y"}},
                 {"A=\"open\nB=1", {NULL, NULL, NULL, "\"open"}},
                 {"A=1\rB=2", {NULL, NULL, NULL, "1\rB=2"}},
+                {"A=#c", {"#c", "#c", "#c", "#c"}},
+                {"A= #c", {"", "", "#c", " #c"}},
+                {"A= 'b' 'c'", {NULL, NULL, "bc", " 'b' 'c'"}},
+                {"A='b'\\", {NULL, NULL, NULL, "'b'\\"}},
+                {"A='b'x'", {NULL, NULL, "bx'", "'b'x'"}},
+                {"A=\"xn'\\t\"", {"xn'\t", NULL, "xn'\\t", "\"xn'\\t\""}},
+                {"A=\"$n\"", {"$n", NULL, "$n", "\"$n\""}},
+                {"A=b\\  ", {"b\\", NULL, "b ", "b\\  "}},
                 {"A", {NULL, NULL, NULL, NULL}},
                 {"=1", {NULL, NULL, NULL, NULL}}};
     for (size_t i = 0; i < COUNT(ROWS) * COUNT(ROWS->values); i++) {
@@ -218,6 +226,160 @@ static void a_failed_allocation_is_reported(void **state)
     assert_true(test_heap_every_failure(round_trip_on, NULL) > 2);
 }
 
+/* A line that a shell would read differently is refused for a shell. As dotenv it gets a warning,
+ * unless that dialect defines it. */
+static void each_doubt_is_named(void **state)
+{
+    static const struct {
+        const char *text, *doubt; /* NULL: there is none */
+        bool warns, unexpanded;
+    } ROWS[] = {{"A=a\\", "the final \\", true, false},
+                {"A=a\\ b", "escapes nothing", true, false},
+                {"A=a\\b", "would remove the \\", false, false},
+                {"A=a b_1=2", "a second NAME", true, false},
+                {"A= b=2", "a second NAME", true, false},
+                {"A=a;`b`", "at the ;", true, false},
+                {"A=`a` b=2", "backticks", true, false},
+                {"A=\"`a`\"", "backticks", true, false},
+                {"A=a>b", "at the >", false, false},
+                {"A=(a)", "for a list", false, false},
+                {"export A=x{a,b}", "for a list", false, false},
+                {"export A={1..2}", "for a list", false, false},
+                {"A=a:~b", "expand the ~", false, false},
+                {"A=a''", "remove the quotes", false, false},
+                {"A=a\"b\"", "remove the quotes", false, false},
+                {"export A=a b", "a blank or an operator", false, false},
+                {"export A=a&", "a blank or an operator", false, false},
+                {"A=$1", "$ is not", false, false},
+                {"A=$?", "$ is not", false, false},
+                {"A=$'", "$ is not", false, false},
+                {"A=${b}", "$ is not", false, true},
+                {"A=\"$B\"", "$ is not", false, true},
+                {"A=\"\\n\"", "for an escape", false, false},
+                {"A='a'#", "the # after the quote", false, false},
+                {.text = "A=a 1b=2"},
+                {.text = "A=a =2"},
+                {.text = "A=a b-=2"},
+                {.text = "A=ab=2"},
+                {.text = "A=a>"},
+                {.text = "A=a> #c"},
+                {.text = "A=(a|b)"},
+                {.text = "A=(a"},
+                {.text = "A=a(b)"},
+                {.text = "A={a,b}"},
+                {.text = "export A={a.b}c,d"},
+                {.text = "export A={a,b"},
+                {.text = "export A =a b"},
+                {.text = "A=~1"},
+                {.text = "A=a~b"},
+                {.text = "A=a'b\""},
+                {.text = "A=a$"},
+                {.text = "A=\"a$\""},
+                {.text = "A=\"\\$B\\`\""},
+                {.text = "A='`$B'"},
+                {.text = "A=a&B"},
+                {.text = "export=a b"}};
+    for (size_t i = 0; i < COUNT(ROWS); i++) {
+        struct reading r;
+        const int rc = read_first(&r, &plain_heap, KEYTEXT_SHELL, bytes_str(ROWS[i].text));
+        if (ROWS[i].doubt == NULL ? rc != 1 : strstr(r.em.text, ROWS[i].doubt) == NULL)
+            fail_msg("%s for a shell: %d %s", ROWS[i].text, rc, r.em.text);
+        buf_deinit(&r.scratch);
+        assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_DOTENV, bytes_str(ROWS[i].text)), 1);
+        if ((r.a.doubt != NULL) != ROWS[i].warns || (r.a.unexpanded != NULL) != ROWS[i].unexpanded)
+            fail_msg("%s as dotenv has other warnings", ROWS[i].text);
+        assert_int_equal(r.a.shows_end, ROWS[i].text[2] == '"');
+        buf_deinit(&r.scratch);
+    }
+}
+
+static void only_text_with_an_assignment_is_taken(void **state)
+{
+    static const struct {
+        const char *text;
+        size_t len;
+        enum keytext_dialect dialect;
+        int rc;
+    } ROWS[] = {{"\n", 1, KEYTEXT_DOTENV, 0},
+                {" \t", 2, KEYTEXT_DOCKER, 0},
+                {"#", 1, KEYTEXT_DOCKER, 0},
+                {";", 1, KEYTEXT_SYSTEMD, 0},
+                {";", 1, KEYTEXT_DOTENV, E_INVAL},
+                {"A=\0", 3, KEYTEXT_DOCKER, E_INVAL},
+                {"A='\n\0'", 6, KEYTEXT_DOTENV, E_INVAL}};
+    for (size_t i = 0; i < COUNT(ROWS); i++) {
+        struct reading r;
+        const struct bytes text = bytes_of(ROWS[i].text, ROWS[i].len);
+        assert_int_equal(read_first(&r, &plain_heap, ROWS[i].dialect, text), ROWS[i].rc);
+        buf_deinit(&r.scratch);
+    }
+    assert_int_equal(keytext_dialect_named(bytes_str("sh"), &(enum keytext_dialect){0}, NULL),
+                     E_INVAL);
+}
+
+/* The buffers get every size that is too small, so that each write to them fails in turn. */
+static void a_variable_is_spelled_exactly_or_not_at_all(void **state)
+{
+    static const char *const ROWS[][2] = {
+        {"shell", "export A='a\\b'\\''\r'\"\"''\"\\\\\"''\"\\\\\"''\\''$'\"\\\\\"''"},
+        {"systemd", "A=\"a\\\\b'\r\\\\\\\\'\\$\\\\\""},
+        {"docker", "A=a\\b'\r\\\\'$\\"}};
+    const struct bytes value = bytes_str("a\\b'\r\\\\'$\\");
+    for (size_t i = 0; i < COUNT(ROWS); i++) {
+        const struct keytext_writer w = {.format = keytext_format_named(bytes_str(ROWS[i][0]))};
+        const struct bytes expected = bytes_str(ROWS[i][1]);
+        for (size_t max = 1; max <= expected.len; max++) {
+            struct buf out;
+            buf_init(&out, &plain_heap, max);
+            const int rc = keytext_put_variable(&w, bytes_str("A"), value, &out);
+            assert_int_equal(rc, max < expected.len ? E_TOOBIG : 0);
+            assert_memory_equal(out.len > 0 ? out.data : expected.data, expected.data, out.len);
+            buf_deinit(&out);
+        }
+    }
+}
+
+static void a_value_that_does_not_fit_is_an_error(void **state)
+{
+    static const char *const TEXTS[] = {"A=b  c", "A='b\nc'\\'\"\\$\""};
+    for (size_t i = 0; i < COUNT(TEXTS) * 3; i++) {
+        int rc = E_TOOBIG;
+        for (size_t max = 1; rc == E_TOOBIG; max++) {
+            struct reading r = {.rest = bytes_str(TEXTS[i / 3])};
+            struct keytext_line line;
+            buf_init(&r.scratch, &plain_heap, max);
+            const struct keytext_reader reader = {i % 3,      bytes_str("p/"), MIB,
+                                                  &r.scratch, next_line,       &r.rest};
+            assert_int_equal(next_line(&r.rest, &line, NULL), 1);
+            rc = keytext_read_assignment(&reader, line, &r.a, &r.em);
+            if (rc != E_TOOBIG) assert_true(rc == 1 && r.scratch.len == max && max >= 7);
+            buf_deinit(&r.scratch);
+        }
+    }
+}
+
+static void each_reader_has_its_limits(void **state)
+{
+    static char value[128 * 1024];
+    static const char *const REFUSED[] = {"\xef\xb7\x90", "\xef\xb7\xaf", "\xef\xbf\xbe",
+                                          "a\xf0\x9f\xbf\xbf"};
+    static const char *const TAKEN[] = {"\xef\xb7\x8f", "\xef\xb7\xb0", "\xef\xbf\xbd", "\r\n"};
+    for (size_t i = 0; i < COUNT(REFUSED); i++) {
+        assert_int_equal(check("systemd", "A", REFUSED[i]), E_INVAL);
+        assert_int_equal(check("systemd", "A", TAKEN[i]), 1);
+    }
+    memset(value, 'x', sizeof value - 2);
+    assert_int_equal(check("systemd", "A", value), E_INVAL);
+    assert_int_equal(check("systemd", "A", value + 1), 1);
+    assert_int_equal(check("docker", "A", value + 64 * 1024), E_INVAL);
+    assert_int_equal(check("docker", "A", value + 64 * 1024 + 1), 1);
+    assert_int_equal(check("docker", "A", "\ra"), 1);
+    assert_int_equal(check("shell", "BASH", ""), 1);
+    assert_int_equal(check("shell", "PATH", "bin"), E_INVAL);
+    assert_int_equal(check("shell", "-a", ""), E_INVAL);
+    assert_null(keytext_format_named(bytes_str("dotenv")));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -228,6 +390,11 @@ int main(void)
         cmocka_unit_test(a_variable_that_is_unsafe_or_unreadable_is_refused),
         cmocka_unit_test(what_is_written_is_read_back),
         cmocka_unit_test(a_failed_allocation_is_reported),
+        cmocka_unit_test(each_doubt_is_named),
+        cmocka_unit_test(only_text_with_an_assignment_is_taken),
+        cmocka_unit_test(a_variable_is_spelled_exactly_or_not_at_all),
+        cmocka_unit_test(a_value_that_does_not_fit_is_an_error),
+        cmocka_unit_test(each_reader_has_its_limits),
     };
     return cmocka_run_group_tests_name("keytext: .env files", tests, NULL, NULL);
 }

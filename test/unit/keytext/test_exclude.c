@@ -1,4 +1,5 @@
 /* Which names can be files, and which of them --exclude matches. */
+#include <limits.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,8 +14,17 @@
 
 static void a_name_that_could_leave_the_directory_is_not_a_path(void **state)
 {
-    static const char *const BAD[] = {"",   "a/",    "/a",   "a//b",   ".",
-                                      "..", "a/./b", "../a", "a/../b", "a/.Etcd-Export.x"};
+    static const char *const BAD[] = {"",
+                                      "a/",
+                                      "/a",
+                                      "a//b",
+                                      ".",
+                                      "..",
+                                      "a/./b",
+                                      "../a",
+                                      "a/../b",
+                                      "a/.Etcd-Export.x",
+                                      ".etcd-export."};
     static const char *const GOOD[] = {"a", "a/b", "...", "..a/.b", "a b\n", ".etcd-export"};
     for (size_t i = 0; i < COUNT(BAD); i++) {
         if (keytext_check_path(bytes_str(BAD[i]), NULL) != E_INVAL) fail_msg("took %s", BAD[i]);
@@ -35,6 +45,19 @@ static void a_path_has_limits(void **state)
         text[i] = '/';
     assert_int_equal(keytext_check_path(bytes_of(text, sizeof text - 2), NULL), 0);
     assert_int_equal(keytext_check_path(bytes_of(text, sizeof text), NULL), E_INVAL);
+}
+
+static void paths_and_patterns_are_shorter_than_the_systems_limit(void **state)
+{
+    static char text[PATH_MAX];
+    for (size_t i = 0; i < sizeof text; i++)
+        text[i] = i % 100 == 99 ? '/' : 'a';
+    for (size_t len = PATH_MAX - 1; len <= PATH_MAX; len++) {
+        const struct bytes name = bytes_of(text, len);
+        const struct keytext_filter filter = {.patterns = &name, .pattern_count = 1};
+        assert_int_equal(keytext_check_path(name, NULL), len < PATH_MAX ? 0 : E_INVAL);
+        assert_int_equal(keytext_check_filter(&filter, NULL), len < PATH_MAX ? 0 : E_INVAL);
+    }
 }
 
 static void patterns_match_as_in_git(void **state)
@@ -62,10 +85,18 @@ static void patterns_match_as_in_git(void **state)
                 {"\\!a", "!a", true},
                 {"\\{b\\}", "{b}", true},
                 {"[]{]", "{", true},
+                {"[!]]", "a", true},
+                {"[^]]", "]", false},
+                {"$a b+", "$a b+", true},
+                {"a(b)", "a(b)", true},
+                {"a**b", "a-b", true},
+                {".", "a/.", true},
+                {"*", "", false},
                 {"", "a", false},
                 {"/", "a", false}};
     for (size_t i = 0; i < COUNT(ROWS); i++) {
-        const struct bytes patterns[] = {bytes_str("other"), bytes_str(ROWS[i].pattern)};
+        const struct bytes patterns[] = {bytes_str(i % 2 == 0 ? "other" : ROWS[i].pattern),
+                                         bytes_str(i % 2 == 0 ? ROWS[i].pattern : "other")};
         const struct keytext_filter filter = {.patterns = patterns, .pattern_count = 2};
         assert_int_equal(keytext_check_filter(&filter, NULL), 0);
         if (keytext_excludes(&filter, bytes_str(ROWS[i].name)) != ROWS[i].matches)
@@ -75,12 +106,12 @@ static void patterns_match_as_in_git(void **state)
 
 static void the_syntax_of_other_tools_is_refused(void **state)
 {
-    static const char *const BAD[] = {"!a",      "*.{key", "@(a|b)", "*(a)", "a/**.key",
-                                      "[a",      "a\\",    "^a",     "a\\b", " a",
-                                      ".*.key$", "a ",     "[a/b]"};
+    static const char *const BAD[] = {"!a",    "*.{key", "@(a|b)", "*(a)",  "a/**.key", "[a",
+                                      "a\\",   "^a",     "a\\b",   " a",    ".*.key$",  "a ",
+                                      "[a/b]", "[!]",    "[]",     "a\\/b", "a|b",      "a/b/c**"};
     for (size_t i = 0; i < COUNT(BAD); i++) {
-        const struct bytes pattern = bytes_str(BAD[i]);
-        const struct keytext_filter filter = {.patterns = &pattern, .pattern_count = 1};
+        const struct bytes patterns[] = {bytes_str(BAD[i]), bytes_str("a"), bytes_str(BAD[i])};
+        const struct keytext_filter filter = {.patterns = patterns + i % 2, .pattern_count = 2};
         struct errmsg em = {""};
         if (keytext_check_filter(&filter, &em) != E_INVAL) fail_msg("took %s", BAD[i]);
         assert_non_null(strstr(em.text, BAD[i]));
@@ -144,6 +175,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_name_that_could_leave_the_directory_is_not_a_path),
         cmocka_unit_test(a_path_has_limits),
+        cmocka_unit_test(paths_and_patterns_are_shorter_than_the_systems_limit),
         cmocka_unit_test(patterns_match_as_in_git),
         cmocka_unit_test(the_syntax_of_other_tools_is_refused),
         cmocka_unit_test(a_pattern_that_repeats_the_root_is_found),

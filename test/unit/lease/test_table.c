@@ -308,6 +308,16 @@ static void test_asan_reports_a_removed_lease(void **state)
     world_close(&w);
 }
 
+/* The values are those of OpenSSL's SIPHASH with one and three rounds. */
+static void test_the_hash_that_clients_cannot_aim_at_is_siphash(void **state)
+{
+    static const uint8_t BYTES[16] = {0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15};
+    assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 0)), 0xabac0158050fc4dc);
+    assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 7)), 0xd3927d989bb11140);
+    assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 8)), 0x369095118d299a8e);
+    assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 15)), 0xd320d86d2a519956);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -323,6 +333,7 @@ int main(void)
         cmocka_unit_test(test_asan_reports_a_removed_lease),
         cmocka_unit_test(test_every_failed_allocation_changes_nothing),
         cmocka_unit_test(test_random_steps_match_a_model),
+        cmocka_unit_test(test_the_hash_that_clients_cannot_aim_at_is_siphash),
     };
     return cmocka_run_group_tests_name("lease: table", tests, NULL, NULL);
 }

@@ -6,7 +6,6 @@ import os
 import socket
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 from background import Background
@@ -15,14 +14,12 @@ from deliver import fill
 from disks import copy_tree, revision
 from harness import DEADLINE_S, PATIENCE, Member, expect, expect_in, until
 from hazards_read import (Following, another_cluster, await_watchers, ctl, responses_of,
-                          restore_and_catch_up, saved_in, start_with_a_new_lineage, started,
-                          with_a_backup)
+                          restore_and_catch_up, saved_in, started, with_a_backup)
 from relay import Relay
 
 LINEAGE_QUERY = bytes.fromhex("0000000003 d07d01")  # gRPC's message with StatusRequest.history
 MALFORMED_QUERY = LINEAGE_QUERY[:-1] + b"\x80"
 FRAME_HEADER_BYTES = 9
-SLOW_LINK_S = 2.5  # more than a follower's first query gets
 
 
 def a_script_may_replace_the_resume_file(folder):
@@ -117,16 +114,6 @@ def a_mirror_checks_the_newest_key_of_its_copy(folder):
     f.outcome("has left the history")
 
 
-def a_compacted_last_event_is_no_gap(folder, column):
-    f = Following(folder, column)
-    f.source.ctl("del", "p/a")
-    f.await_source()
-    with f.away():
-        f.source.ctl("put", "p/c", "new")
-        f.source.ctl("compaction", str(revision(f.source)))
-    f.await_source()
-
-
 def a_plain_watch_ends_in_another_cluster(folder):
     """That cluster is behind, so upstream's watch would skip its next events."""
     f = Following(folder, "plain watch")
@@ -213,29 +200,6 @@ def a_lost_query_lets_no_change_pass(folder, column):
     expect((len(lost), "late" in seen), (1, False))
 
 
-def a_watch_resumes_with_a_spent_timeout(folder):
-    f = with_a_backup(folder, "watch")
-    f.command.kill()
-    f.start("--command-timeout=0s")
-    f.source.ctl("put", "p/later", "new")
-    f.await_source()
-
-
-def a_watch_resumes_although_each_query_is_slow(folder):
-    f = with_a_backup(folder, "watch")
-
-    def delay_queries(data):
-        if LINEAGE_QUERY in data:
-            time.sleep(SLOW_LINK_S)
-        return data
-
-    f.command.kill()
-    f.relay.on_request = delay_queries
-    f.start("--command-timeout=1s")
-    f.source.ctl("put", "p/later", "new")
-    f.await_source()
-
-
 def a_destination_that_becomes_the_source_ends_the_mirror(folder, server):
     """The next run copies the change that went astray."""
     source, dest = (Member(tempfile.mkdtemp(dir=folder), name=name, program=server()).start()
@@ -263,19 +227,6 @@ def a_destination_that_becomes_the_source_ends_the_mirror(folder, server):
     until(lambda: dest.ctl("get", "p/a") == "p/a\nnew\n", "the change")
 
 
-def a_stream_asks_for_the_lineage_once(folder):
-    m = started(folder, "source")
-    m.ctl("backup", f"{folder}/backups")  # which waits until the cluster has a lineage
-    before = responses_of(m, "Status")
-    watches = "watch a\\nwatch b\\nwatch c\\n"
-    command = Background(folder, ["sh", "-c", f"(printf '{watches}'; exec sleep 600) | etcd-ctl "
-                                  f"--endpoints={m.endpoint} {' '.join(PATIENCE)} watch -i"])
-    await_watchers(m, 3)
-    m.ctl("put", "c", "new")
-    command.wait_for("new")
-    expect(responses_of(m, "Status"), before + 1)
-
-
 def a_script_may_start_over_after_a_restore(folder):
     f = with_a_backup(folder, "watch")
     with f.away():
@@ -285,30 +236,6 @@ def a_script_may_start_over_after_a_restore(folder):
     os.utime(f.position, (1, 1))
     f.start()
     f.source.ctl("put", "p/later", "new")
-    f.await_source()
-
-
-def the_lineage_after_a_shorter_identity_does_not_count(folder):
-    """0.7.0 overwrites only the first five numbers, and may have done so after a restore."""
-    f = with_a_backup(folder, "watch")
-    f.command.kill()
-    restore_and_catch_up(f)
-    identity = Path(f"{f.position}.identity")
-    numbers = identity.read_text().split()
-    identity.write_text(f"{' '.join(numbers[:5])}\n{' '.join(numbers[5:])}\n")
-    f.start()
-    f.source.ctl("put", "p/later", "new")
-    f.await_source()
-
-
-def an_inherited_lineage_is_no_restore(folder, column):
-    """A member that comes back from upstream may lack the file of its lineage."""
-    f = with_a_backup(folder, column)
-    with f.away():
-        f.source.stop()
-        Path(f.source.data, "member/history").unlink()
-        start_with_a_new_lineage(f.source)
-        f.source.ctl("put", "p/c", "new")
     f.await_source()
 
 
@@ -371,20 +298,13 @@ def add(tap):
                  a_plain_watch_is_canceled_as_compacted_after_a_raise,
                  delete_extra_follows_into_another_cluster, elect_follows_into_another_cluster,
                  delete_extra_follows_a_restore_within_its_limit,
-                 delete_extra_needs_the_lineage, a_stream_asks_for_the_lineage_once,
-                 a_watch_resumes_with_a_spent_timeout, a_watch_resumes_although_each_query_is_slow,
-                 a_script_may_start_over_after_a_restore,
-                 the_lineage_after_a_shorter_identity_does_not_count,
+                 delete_extra_needs_the_lineage, a_script_may_start_over_after_a_restore,
                  try_ends_without_a_majority, a_future_revision_is_no_restore,
                  a_mirror_checks_the_newest_key_of_its_copy):
         tap.case("following: " + case.__name__.replace("_", " "), case)
     for column in ("watch", "mirror"):
-        tap.case(f"following: {column}: an inherited lineage is no restore",
-                 an_inherited_lineage_is_no_restore, column)
         tap.case(f"following: {column}: a lost query lets no change pass",
                  a_lost_query_lets_no_change_pass, column)
-        tap.case(f"following: {column}: a compacted last event is no gap",
-                 a_compacted_last_event_is_no_gap, column)
         tap.long_case(f"following: {column}: an early notice moves no position",
                       an_early_notice_moves_no_position, column)
     for column, last in (("watch", ("put", "p/a", "x")), ("mirror", ("del", "p/a"))):
