@@ -12,7 +12,7 @@
 #define NODE__READ_RESEND_NS INT64_C(500000000)
 /* How long a commit index waits for the next entry before it is written alone. */
 #define NODE__REST_NS INT64_C(150000000)
-/* The same in a trickle of writes, where that would double them. Kubernetes' come every 2 s. */
+/* The same for a sole voter in a trickle of writes. Kubernetes' come every 2 s. */
 #define NODE__TRICKLE_REST_NS INT64_C(3000000000)
 /* A follower takes no entries while more committed bytes than this wait for apply, so that a slow
  * store cannot exhaust its memory. */
