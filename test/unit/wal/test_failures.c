@@ -408,6 +408,7 @@ static void test_a_path_that_is_too_long_is_refused(void **state)
     struct wal_reader *r = NULL;
     begin(d);
     memset(path, 'x', WAL_PATH_BYTES_MAX);
+    path[8] = '/'; /* the simulated disk takes no single name of this length */
     assert_int_equal(wal_fs_parent(path, &out, &em), E_TOOBIG);
     assert_string_equal(em.text, "path is too long");
     assert_int_equal(wal_fs_join(path + 2, "n", &out, &em), E_TOOBIG);
