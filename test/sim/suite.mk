@@ -20,7 +20,7 @@ mutants-search_JOBS = $(foreach m,$(call mutant_names,) $(call mutant_names,memb
 SEARCH_PARTS += typos
 typos_NEEDS = $(UNIT_C:%.c=$(B)/%.o)
 typos_COMMAND = COMPILE='$(CC) $(CFLAGS_ALL)' LINK='$(CC) $(if $(shell command -v ld.gold),-fuse-ld=gold)' \
-    GOLDEN='$(GOLDEN_UNITS:$(B)/%=%)' \
+    GOLDEN='$(GOLDEN_UNITS:$(ASAN_B)/%=%)' \
     LIBS='$(TESTLIB_O) $(B)/libcore.a -Wl,--as-needed $(PKG_LIBS) $(TEST_LIBS)' test/sim/mutants/typos $(AT)
 
 SIMLIB_O := $(call suite_objects,sim)
