@@ -378,8 +378,8 @@ static void write_commit_at_rest(struct node_raft *n)
     if (raft_hard_state_empty(n->unwritten) || n->disk_full) return;
     if (n->rest_since_ns == 0) n->rest_since_ns = n->now_ns;
     const struct node_status *s = n->opts.status;
-    const bool patient =
-        raft_is_sole_voter(n->core) && atomic_load(&s->trickles) && !atomic_load(&s->archived);
+    const bool patient = raft_is_sole_voter(n->core) && atomic_load(&s->trickles) &&
+                         !atomic_load(&s->archived);
     const int64_t rest_ns = patient ? NODE__TRICKLE_REST_NS : NODE__REST_NS;
     if (n->now_ns - n->rest_since_ns >= rest_ns && node__out_reserve(n, 1) == 0)
         out_write(n, (struct node_persist){0});
