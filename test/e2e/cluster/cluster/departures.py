@@ -83,21 +83,22 @@ def a_leader_that_cannot_apply_gives_no_time_to_live(folder):
 
 
 def logins_that_a_change_overtakes_fail(folder):
-    """Both passwords are verified before the changes, whose entries come first, are applied."""
+    """Each password is verified before the change, whose entry comes first, is applied."""
     member = start(folder, PATIENT, CHEAP, size=1)[0]
-    with contextlib.ExitStack() as stack:
-        root, *others = (stack.enter_context(Api(member)) for _ in range(4))
-        root.add_user("alice")
-        root.add_user("bob")
-        others[0].token = root.enable().token
-        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(4))
-        with fault("hung-wal", member):
-            pool.submit(root.must, "UserChangePassword", (1, "alice"), (2, "new"))
-            pool.submit(others[0].must, "UserDelete", (1, "bob"))
-            until(lambda: member.metric(PENDING) == 2, "the changes")
-            logins = [*map(pool.submit, (api.try_login for api in others[1:]), ("alice", "bob"))]
-            until(lambda: member.metric(PENDING) == 4, "the logins")
-        expect([login.result().status for login in logins], [WRONG_PASSWORD] * 2)
+    changes = {"alice": ("UserChangePassword", (1, "alice"), (2, "new")),
+               "bob": ("UserDelete", (1, "bob"))}
+    with Api(member) as root, Api(member) as user, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        for name in changes:
+            root.add_user(name)
+        root.enable()
+        for name, change in changes.items():
+            with fault("hung-wal", member):
+                changed = pool.submit(root.must, *change)
+                until(lambda: member.metric(PENDING) == 1, "the change")
+                login = pool.submit(user.try_login, name)
+                until(lambda: member.metric(PENDING) == 2, "the login")
+            changed.result()
+            expect(login.result().status, WRONG_PASSWORD, name)
 
 
 def a_diverged_member_resets_streams_and_gives_no_hash(folder):
