@@ -195,16 +195,6 @@ static int write_result(struct import *m, struct errmsg *em)
     return convert_stage(&copy, m->what->output, NULL, em);
 }
 
-static void warn_of_uncommitted(const struct offline_dir *d)
-{
-    const size_t count = offline_dir_requests_after(d, d->start.contents.hard_state.commit);
-    if (count == 0 || offline_dir_member_count(d) <= 1) return;
-    offline_dir_warn(d,
-                     "%s: entries that this member does not know to be committed are included "
-                     "(%zu); make sure that no other member has a later WAL",
-                     d->paths.root, count);
-}
-
 /* An output ends the cluster, so it gets the whole log, as if this member had won the next
  * election. The WAL's commit index is not synced, and may be before acknowledged writes. */
 static int run(struct import *m, struct offline_imported *out, struct errmsg *em)
@@ -220,7 +210,7 @@ static int run(struct import *m, struct offline_imported *out, struct errmsg *em
     rc = check_paths(m, em);
     if (rc == 0) rc = offline_dir_prepare(&m->member, how, em);
     if (rc == 0) rc = check_cluster(m, em);
-    if (rc == 0) warn_of_uncommitted(&m->member);
+    if (rc == 0) offline_dir_warn_of_uncommitted(&m->member);
     if (rc == 0) offline_dir_warn_of_marks(&m->member);
     if (rc == 0) rc = build(m, &out->carried, em);
     return rc < 0 ? rc : write_result(m, em);

@@ -550,7 +550,7 @@ static int check_old_members(const struct offline_opts *o, struct offline_db *db
 static int open_source(struct offline_restore *r, struct errmsg *em)
 {
     const struct offline_restore_source *s = &r->source;
-    int rc = s->is_member ? offline_db_open_member(r->opts, s->snapshot, s->replay == NULL, &r->db,
+    int rc = s->is_member ? offline_db_open_member(r->opts, s->snapshot, s->replay != NULL, &r->db,
                                                    &r->knows_members, em)
                           : look_into(r, em);
     if (rc == 0 && s->is_member) rc = find_latest(r, em);

@@ -23,7 +23,7 @@
 /* Point-in-time recovery: the entries of a WAL that are applied to the snapshot first. */
 struct offline_restore_replay {
     const char *wal_dir; /* holds the segments */
-    /* Where to stop; at most one is set. Without both, at the last committed entry. */
+    /* Where to stop; at most one is set. Without both, at the last entry. */
     int64_t to_revision;
     uint64_t to_index;
     bool or_less;       /* with `to_index`: the committed entries may end before it */

@@ -35,7 +35,7 @@ struct offline__own_store {
     bool knows_members;    /* its rows of members can be trusted */
 };
 
-/* Replaces `s->db`, the store of the data directory `root`, by one with the committed entries of
+/* Replaces `s->db`, the store of the data directory `root`, by one with the entries of
  * that member's WAL (restore_wal.c). A WAL that is missing, damaged or of another store is only a
  * warning. Errors: those of offline_dir_open() and offline_dir_catch_up(), and of reading. */
 int offline__restore_own_wal(const char *root, struct offline__own_store *s, struct errmsg *em);

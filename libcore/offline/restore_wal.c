@@ -23,7 +23,7 @@ static void warn_of_store_alone(const struct offline_dir *d, const char *cause)
 
 static int apply_whole(struct offline_dir *d, struct offline__own_store *s, struct errmsg *em)
 {
-    const struct offline_catch_up how = {.skips_v2 = true, .corrects = true};
+    const struct offline_catch_up how = {.takes_all = true, .skips_v2 = true, .corrects = true};
     const int rc = offline_dir_catch_up(d, how, em);
     if (rc < 0) return rc;
     offline__dir_warn_of_rest(d);

@@ -10,7 +10,7 @@ struct offline_save_result {
 };
 
 /* Writes the store that `from` leads to (a data directory or a store) as a bbolt file with its SHA-256 behind it: as TO.part,
- * renamed to TO when it is durable. For a data directory it includes the committed tail of the WAL
+ * renamed to TO when it is durable. For a data directory it includes the tail of the WAL
  * (dir/current.h).
  *
  * Errors: those of offline_db_open_current() and offline_db_scan(); E_UNSUPPORTED; E_NOSPACE, E_IO,

@@ -2,6 +2,7 @@
 import glob
 import json
 import os
+import re
 import struct
 import subprocess
 import tempfile
@@ -146,8 +147,8 @@ class Wal:
         return self.record(SNAPSHOT, message((1, index), (2, term)))
 
 
-def forget_commits(data, commit):
-    """Lowers the commit index of a stopped member's WAL, as if a crash had lost the later ones."""
+def reopen_wal(data):
+    """Returns the WAL of a stopped member, to append to, and the fields of its last hard state."""
     wal = Wal.__new__(Wal)
     wal.path = segments(data)[-1]
     frames = records(wal.path)
@@ -155,6 +156,18 @@ def forget_commits(data, commit):
     state = dict(fields([body for body in bodies if body[1] == STATE][-1][3]))
     os.truncate(wal.path, sum(map(len, frames)))
     wal.crc = bodies[-1][2]
+    return wal, state
+
+
+def last_entry(data):
+    """Returns the index and the term of the last entry in a WAL."""
+    report = run("etcd-wal", "verify", "-w", "fields", data).stdout
+    return [int(re.search(rf'"Last{name}" : (\d+)', report)[1]) for name in ("Index", "Term")]
+
+
+def set_commit(data, commit):
+    """Changes the commit index of a stopped member's WAL. A crash can leave a lower one."""
+    wal, state = reopen_wal(data)
     wal.record(STATE, message(*{**state, 3: commit}.items()))
 
 

@@ -12,7 +12,6 @@
 
 void offline__dir_warn_of_rest(const struct offline_dir *d)
 {
-    const size_t rest = offline_dir_requests_after(d, d->applied.index);
     if (!d->has_wal) {
         offline_dir_warn(d,
                          "no WAL found in %s, so the latest writes may be missing; name its "
@@ -24,17 +23,13 @@ void offline__dir_warn_of_rest(const struct offline_dir *d)
     }
     if (d->o->lists_members && d->members_error.rc < 0)
         offline_dir_warn(d, V2_TAKEOVER_DOUBT ": %s", d->members_error.em.text);
-    if (rest == 0) return;
-    offline_dir_warn(d,
-                     "%s: entries that this member does not know to be committed are left out "
-                     "(%zu); another member may have committed them",
-                     d->paths.root, rest);
+    offline_dir_warn_of_uncommitted(d);
 }
 
 static int catch_up(struct offline_dir *d, struct errmsg *em)
 {
-    const struct offline_catch_up how = {.keeps_kind = d->o->keeps_kind,
-                                         .corrects = d->o->lists_members};
+    const struct offline_catch_up how = {
+        .takes_all = true, .keeps_kind = d->o->keeps_kind, .corrects = d->o->lists_members};
     static const struct convert_scan all = {.row = NULL};
     int rc = offline_dir_catch_up(d, how, em);
     if (rc == 0) offline__dir_warn_of_rest(d);
@@ -85,12 +80,11 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
 }
 
 /* The flags of a restore describe its target, so `snapshot save` has to read any other source. */
-static int catch_up_for_restore(struct offline_dir *d, bool needs_wal, struct errmsg *em)
+static int catch_up_for_restore(struct offline_dir *d, bool replays, struct errmsg *em)
 {
-    const bool lacks_wal = needs_wal && !d->has_wal && d->tail_error.rc == 0;
-    const int rc = lacks_wal
-                       ? E_NOENT
-                       : offline_dir_catch_up(d, (struct offline_catch_up){.corrects = true}, em);
+    const struct offline_catch_up how = {.takes_all = !replays, .corrects = true};
+    const bool lacks_wal = !replays && !d->has_wal && d->tail_error.rc == 0;
+    const int rc = lacks_wal ? E_NOENT : offline_dir_catch_up(d, how, em);
     if (lacks_wal) errmsg_set(em, "no WAL found in %s", d->paths.wal);
     if (lacks_wal || d->tail_error.rc < 0) {
         errmsg_set(
@@ -103,12 +97,12 @@ static int catch_up_for_restore(struct offline_dir *d, bool needs_wal, struct er
     return rc;
 }
 
-int offline_db_open_member(const struct offline_opts *o, const char *root, bool needs_wal,
+int offline_db_open_member(const struct offline_opts *o, const char *root, bool replays,
                            struct offline_db **out, bool *knows_members, struct errmsg *em)
 {
     struct offline_dir d;
     int rc = offline_dir_open(&d, o, root, NULL, OFFLINE_DIR_READ, em);
-    if (rc == 0) rc = catch_up_for_restore(&d, needs_wal, em);
+    if (rc == 0) rc = catch_up_for_restore(&d, replays, em);
     if (rc == 0) {
         offline_dir_warn_of_marks(&d);
         *knows_members = d.members_error.rc == 0;

@@ -63,10 +63,11 @@ struct offline_dir {
     size_t tail_count;
     uint64_t member_id;
 
-    /* The store with the committed part of the tail; set by offline_dir_catch_up(). */
+    /* The store with the tail, or its committed part; set by offline_dir_catch_up(). */
     struct offline_db *current; /* store.db itself, if there was nothing to apply */
     struct membership *members;
     struct wal_snapshot applied;
+    size_t in_doubt; /* its requests that are not known to be committed */
 
     /* private */
     enum offline_dir_use use;
@@ -113,18 +114,21 @@ void offline_dir_warn_of_marks(const struct offline_dir *d);
 size_t offline_dir_requests_after(const struct offline_dir *d, raft_index index);
 
 struct offline_catch_up {
-    bool takes_all;  /* also the entries that are not known to be committed */
+    bool takes_all;  /* also the entries that are not known to be committed (replay/replay.h) */
     bool skips_v2;   /* requests of the v2 API are left out, instead of being an error */
     bool keeps_kind; /* the copy has the store's kind; otherwise it is LMDB */
     bool corrects;   /* wrong rows of members are reason enough for a copy */
 };
 
-/* Sets `current`, `members` and `applied`. If the tail has requests, the committed ones are applied
- * to a temporary copy of the store, which has the corrected members. After an error, the three
+/* Sets `current`, `members` and `applied`. If the tail has requests, they are applied to a
+ * temporary copy of the store, which has the corrected members. After an error, the three
  * fields describe the store without the tail.
  * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of
  *         writing the copy. */
 int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
+
+/* After a catch-up: warns of the entries that are not known to be committed, applied or not. */
+void offline_dir_warn_of_uncommitted(const struct offline_dir *d);
 
 /* Returns the size of the cluster, after offline_dir_catch_up(). This member counts even if the
  * store does not list it yet, so that a joiner is never taken for a cluster of one. */

@@ -130,16 +130,17 @@ static int replay(struct offline_dir *d, struct offline_catch_up how, struct off
                   struct errmsg *em)
 {
     struct cursor cursor = {d, how.skips_v2, 0};
-    const raft_index commit = how.takes_all ? UINT64_MAX : d->start.contents.hard_state.commit;
     const struct offline__replay r = {.next = next_entry,
                                       .arg = &cursor,
-                                      .commit = commit,
+                                      .commit = d->start.contents.hard_state.commit,
                                       .member_id = d->member_id,
                                       .overlay = d->correction.rows,
                                       .overlay_count = d->correction.row_count,
+                                      .takes_all = how.takes_all,
                                       .keeps_kind = how.keeps_kind};
     struct offline__replayed done;
     int rc = offline__replay(d->store.db, &r, &done, out, em);
+    if (rc == 0) d->in_doubt = done.in_doubt;
     if (rc == 0 || rc == E_INTR || rc == E_LOCKED) return rc;
     errmsg_prefix(em, "cannot apply the WAL to a temporary copy of the store");
     if (!done.copied || err_kind(rc) == E_NOSPACE)
@@ -154,6 +155,7 @@ void offline__dir_use_store(struct offline_dir *d)
     d->current = d->store.db;
     d->members = d->state.members != NULL ? membership_ref(d->state.members) : NULL;
     d->applied = d->stored;
+    d->in_doubt = 0;
 }
 
 static int check_old_txns(const struct offline_dir *d, struct errmsg *em)
@@ -192,6 +194,12 @@ int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, str
     offline_db_close(copy);
     storage_state_deinit(&after);
     return rc;
+}
+
+void offline_dir_warn_of_uncommitted(const struct offline_dir *d)
+{
+    offline__warn_of_uncommitted(d->o, d->paths.root, d->in_doubt,
+                                 offline_dir_requests_after(d, d->applied.index));
 }
 
 size_t offline_dir_member_count(const struct offline_dir *d)

@@ -223,6 +223,15 @@ static int64_t raised(void *arg, raft_index index)
     return offline__replay_log_changes(&c->log, index).raised;
 }
 
+/* A target names a point of the old cluster's history, and an observer reports that history. So
+ * does the error for a gap. */
+static bool takes_all(const struct recovery *c)
+{
+    const struct offline_restore_replay *r = c->replay;
+    return r->to_revision == 0 && r->to_index == 0 && c->observer.made == NULL &&
+           (c->log.gap.text[0] == '\0' || r->ends_at_gap);
+}
+
 static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
 {
     const struct offline_restore_replay *r = c->replay;
@@ -237,6 +246,7 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
         .member_id = c->log.member_id,
         .to_revision = r->to_revision >= r->from_revision ? r->to_revision : 0,
         .to_index = r->to_index >= r->from_index ? r->to_index : 0,
+        .takes_all = takes_all(c),
         .compact = c->observer.made == NULL};
     wal_log_rewind(&c->log.reader, r->from_index);
     int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
@@ -279,15 +289,11 @@ static int check_target(const struct recovery *c, struct errmsg *em)
 static void warn_of_uncommitted(const struct recovery *c)
 {
     const struct offline_restore_replay *r = c->replay;
-    struct errmsg text;
     raft_index end = c->log.last;
     if (r->to_index > 0 && r->to_index < end) end = r->to_index;
-    if (r->to_revision > 0 || c->done.index >= end || c->o->warn == NULL) return;
-    errmsg_set(&text,
-               "%s: entries that its member does not know to be committed are left out (%" PRIu64
-               "); another member may have committed them",
-               r->wal_dir, end - c->done.index);
-    c->o->warn(c->o->warn_arg, text.text);
+    const bool is_short = r->to_revision == 0 && c->done.index < end;
+    offline__warn_of_uncommitted(c->o, r->wal_dir, c->done.in_doubt,
+                                 is_short ? (size_t)(end - c->done.index) : 0);
 }
 
 /* The mark is written first, so it also remains of a compaction that failed at its last step. */

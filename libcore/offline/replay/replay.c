@@ -41,6 +41,8 @@ struct replay {
     struct storage_state state;
     struct mvcc *mvcc; /* that of `load` */
     struct storage_applier applier;
+    bool in_doubt; /* the entry at hand, or an earlier one, is not known to be committed */
+    bool gave_up;  /* that entry has failed, and the file has all before it */
     struct errmsg *em;
 };
 
@@ -147,6 +149,34 @@ static bool is_committed(const struct replay *p, const struct apply_entry *e)
     return self != NULL && !self->is_learner && membership_voter_count(members) == 1;
 }
 
+/* Nothing can be committed after a failed entry, so the earlier ones are committed first. */
+static int apply_in_doubt(struct replay *p, const struct apply_entry *e,
+                          struct offline__replayed *done)
+{
+    int rc = storage_applier_commit(&p->applier, p->em);
+    if (rc < 0) return rc;
+    rc = apply_one(p, e);
+    if (rc == 0) done->in_doubt += e->data.len > 0;
+    if (rc != E_CORRUPT) return rc;
+    errmsg_prefix(p->em, "cannot apply entry %" PRIu64, e->index);
+    if (p->o->warn != NULL) p->o->warn(p->o->warn_arg, p->em->text);
+    p->em->text[0] = '\0';
+    p->gave_up = true;
+    return 0;
+}
+
+/* Returns 1 if the replay ends before the next entry. */
+static int apply_next(struct replay *p, struct offline__replayed *done)
+{
+    struct apply_entry e;
+    int rc = p->r->next(p->r->arg, &e, p->em);
+    if (rc < 0) return rc == E_NOTFOUND ? 1 : rc;
+    p->in_doubt |= !is_committed(p, &e);
+    if (!p->in_doubt) return apply_one(p, &e);
+    rc = p->r->takes_all ? apply_in_doubt(p, &e, done) : 1;
+    return p->gave_up ? 1 : rc;
+}
+
 static bool at_target(const struct replay *p)
 {
     const struct offline__replay *r = p->r;
@@ -160,7 +190,6 @@ static int apply_all(struct replay *p, struct offline__replayed *done, int64_t *
     const struct offline__replay *r = p->r;
     int rc = 0;
     while (rc == 0) {
-        struct apply_entry e;
         done->revision = mvcc_revision(p->mvcc);
         done->index = apply_index(p->applier.apply);
         if (at_target(p)) break;
@@ -169,11 +198,9 @@ static int apply_all(struct replay *p, struct offline__replayed *done, int64_t *
             if (r->to_revision == 0 || r->to_revision >= next) *raised = next;
             break;
         }
-        rc = r->next(r->arg, &e, p->em);
-        if (rc == E_NOTFOUND || (rc == 0 && !is_committed(p, &e))) return 0;
-        if (rc == 0) rc = apply_one(p, &e);
+        rc = apply_next(p, done);
     }
-    return rc;
+    return rc < 0 ? rc : 0;
 }
 
 /* Returns 1 if it has raised the revision, after which the tables must be loaded again. */
@@ -184,7 +211,7 @@ static int replay_part(struct replay p, const char *path, struct offline__replay
     int rc = load_tables(&p, path);
     if (rc == 0) rc = load_apply(&p);
     if (rc == 0) rc = apply_all(&p, done, &raised);
-    if (rc == 0) rc = storage_applier_commit(&p.applier, p.em);
+    if (rc == 0 && !p.gave_up) rc = storage_applier_commit(&p.applier, p.em);
     if (rc == 0 && raised != 0) rc = mvcc_raise(&p.backend, raised, p.em);
     storage_applier_close(&p.applier);
     mvcc_free(p.mvcc);
@@ -202,6 +229,24 @@ static int replay_file(struct replay p, const char *path, struct offline__replay
     while (rc > 0)
         rc = replay_part(p, path, done);
     return rc;
+}
+
+void offline__warn_of_uncommitted(const struct offline_opts *o, const char *path, size_t included,
+                                  size_t left_out)
+{
+    struct errmsg text;
+    if (o->warn == NULL) return;
+    errmsg_set(&text,
+               "%s: entries that its member does not know to be committed are included (%zu), "
+               "since they may have been acknowledged; make sure that no other member has a later "
+               "WAL",
+               path, included);
+    if (included > 0) o->warn(o->warn_arg, text.text);
+    errmsg_set(&text,
+               "%s: entries that its member does not know to be committed are left out (%zu); "
+               "another member may have committed them",
+               path, left_out);
+    if (left_out > 0) o->warn(o->warn_arg, text.text);
 }
 
 /* --- the temporary copy ----------------------------------------------------------------------- */

@@ -31,6 +31,7 @@ struct offline__replay {
     uint64_t member_id;  /* of the member that wrote the WAL */
     int64_t to_revision; /* stop when the store has this revision; 0: no limit */
     raft_index to_index; /* stop after this entry; 0: no limit */
+    bool takes_all;      /* also the entries that are not known to be committed */
     bool compact;        /* run the compactions, so that a long replay stays as small as a member */
     bool keeps_kind;     /* the result has the store's kind; otherwise it is LMDB */
 };
@@ -40,6 +41,7 @@ struct offline__replayed {
     bool copied;      /* the temporary copy was made */
     int64_t revision; /* 0: it was not loaded */
     raft_index index; /* of the last entry that was applied */
+    size_t in_doubt;  /* applied requests that are not known to be committed */
 };
 
 /* Copies `store`, which has been scanned, to `temp_dir` and applies the committed entries to the
@@ -47,11 +49,21 @@ struct offline__replayed {
  * sole voter at that point: the commit index is not synced, and a sole voter commits what it
  * writes.
  *
+ * For the same reason, any later entry may have been acknowledged. `takes_all` applies those too,
+ * as if the member had won the next election. That is safe if the result ends the cluster: a client
+ * without a response must allow for either outcome. One that cannot be applied ends the replay,
+ * with a warning.
+ *
  * Owner:  gives `*out`, the copy, whose file has no name any more.
  * Errors: those of backend_lmdb_open() and `next`; E_CORRUPT an entry cannot be applied, or
  *         may depend on a row that the scan has skipped; E_NOSPACE, E_NOMEM, E_IO. */
 int offline__replay(struct offline_db *store, const struct offline__replay *r,
                     struct offline__replayed *done, struct offline_db **out, struct errmsg *em);
+
+/* Tells `o->warn` how many entries of the WAL in `path` that are not known to be committed were
+ * included, and how many left out. */
+void offline__warn_of_uncommitted(const struct offline_opts *o, const char *path, size_t included,
+                                  size_t left_out);
 
 /* Replaces `*db`, a snapshot, by a temporary copy with the entries of `wal_dir`, as a restore does
  * (point_in_time.c). It runs no compaction, and ends with a warning at a gap. On an error `*db` is

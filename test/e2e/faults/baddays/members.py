@@ -179,8 +179,8 @@ def entries_not_known_to_be_committed_are_a_warning(folder):
         until(in_wal, "the entry is in the leader's WAL")
         leader.kill()
     done = utl("get", leader.data, "", "--prefix", "--keys-only")
-    expect(done.stdout.splitlines(), ["also committed", "committed"])
-    expect_in("does not know to be committed are left out (1)", done.stderr)
+    expect(done.stdout.splitlines(), ["also committed", "committed", "uncertain"])
+    expect_in("does not know to be committed are included (1)", done.stderr)
 
 
 CASES = [clients_leave_descriptors_for_peers]

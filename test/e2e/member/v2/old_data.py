@@ -15,7 +15,7 @@ from handover import go_on
 from harness import BIN, expect, expect_in, until
 from ports import free_port
 from random_requests import random_request
-from tool_runs import forget_commits
+from tool_runs import set_commit
 from v2_api import Client, add_cases, start, start_34
 
 WARNING = "holds v2 keys that are not served"
@@ -251,7 +251,7 @@ def keys_past_the_commit_index_of_the_wal_are_not_lost(folder):
     Client(member).put("/unsure", "3")
     for other in cluster.members:
         other.stop() if other is member else other.kill()
-    forget_commits(member.data, commit)
+    set_commit(member.data, commit)
     said = utl("import-v2", member.data, "--output", f"{folder}/with-v2.db")
     expect_in("Imported 3 of 3", said)
     expect_in("does not know to be committed are included", said)
@@ -273,7 +273,7 @@ def an_output_has_the_writes_past_the_commit_index(folder):
     commit = json.loads(member.ctl("endpoint", "status", "-wjson"))[0]["Status"]["raftIndex"]
     member.insist("put", "late", "acknowledged")
     cluster.kill()
-    forget_commits(member.data, commit)
+    set_commit(member.data, commit)
     expect_in("are included", utl("import-v2", member.data, "--output", output))
     expect(utl("get", output, "late"), "late\nacknowledged\n")
 

@@ -5,10 +5,12 @@ import re
 import shutil
 from pathlib import Path
 
+from cluster import QUICK_ELECTIONS, Cluster
 from harness import expect, expect_in, tree
 from installing import INSTALL, keys, prepare
 from kit import add_cases, backup, flip, newest_file, restored
-from tool_runs import member, put, records, refused, run, segments
+from raw import message
+from tool_runs import last_entry, member, put, records, refused, reopen_wal, run, segments
 
 HARMLESS = "warning: the data has a fault that does not prevent a start"
 RESTORE = ("etcd-utl", "snapshot", "restore")
@@ -183,6 +185,34 @@ def a_data_directory_is_restored_with_its_wal(folder):
     expect(restored(folder, aside, "--replay", f"{folder}/wal")[0], {"key": "v"})
 
 
+def writes_that_may_have_been_acknowledged_are_restored(folder):
+    """A member of three has them in its WAL, but has not recorded that they are committed."""
+    cluster = Cluster(folder, *QUICK_ELECTIONS).start()
+    data, store = cluster[0].data, f"{cluster[0].data}/member/snap/db"
+    removal = message((2, 1), (3, cluster[2].id))
+    cluster[0].insist("put", "known", "v")
+    cluster[0].stop()
+    cluster.kill()
+    at, term = last_entry(data)
+    intact = shutil.copytree(f"{data}/member/wal", f"{folder}/wal")
+    wal = reopen_wal(data)[0].put(at + 1, term, "one").entry(at + 2, term, removal, 1)
+    wal.put(at + 3, term, "two")
+    everything = {"known": "v", "one": "v", "two": "v"}
+    for source in ([data], [store, NO_HASH]):
+        found, log = restored(folder, *source)
+        expect((found, "are included" in log, "left out" in log), (everything, True, False), log)
+    refused(1, "in one run with --all", *RESTORE, store, NO_HASH, TWO, f"--data-dir={folder}/one")
+    run("etcd-utl", "snapshot", "save", f"{folder}/saved.db", data)
+    expect(restored(folder, f"{folder}/saved.db")[0], everything)
+    run("etcd-utl", "diff", f"{folder}/saved.db", data)
+    expect(restored(folder, data, "--replay", intact)[0], {"known": "v"})
+    wal.entry(at + 4, term, b"\xff").put(at + 5, term, "after the failure")
+    found, log = restored(folder, data)
+    expect(found, everything)
+    expect_in(f"cannot apply entry {at + 4}", log)
+    expect_in("are left out (2)", log)
+
+
 def add(tap):
     add_cases(tap, "sources",
               [a_lost_first_version_stops_nothing, what_prevents_a_start_stops_the_first_step,
@@ -191,5 +221,6 @@ def add(tap):
                a_damaged_wal_is_applied_as_far_as_it_is_readable,
                the_wal_of_another_store_is_not_applied,
                a_data_directory_is_restored_with_its_wal,
+               writes_that_may_have_been_acknowledged_are_restored,
                a_later_storage_version_is_saved_but_not_restored,
                a_member_among_the_backups_is_not_taken_for_them])

@@ -1,7 +1,7 @@
 """Random stories: a member crashes, the tools work on its directory, and the cluster grows.
 
 The model is a server that starts on a copy of the directory. Each command agrees with it or
-refuses. A search draws STORIES of each kind from SEED.
+refuses. For those that only read, its last entry counts as committed. A search draws STORIES of each kind from SEED.
 """
 
 import base64
@@ -27,6 +27,7 @@ from kit import NEVER_COMMITS, db, utl
 from load import Load
 from ports import free_port
 from raw import all_of, fields, one
+from tool_runs import last_entry, set_commit
 
 BUILD = os.environ.get("BUILD", os.path.dirname(BIN))
 GATE_SEEDS = (9, 12, 14)
@@ -75,7 +76,15 @@ def has_caught_up(server, port):
     commit = int(found["committed"])
     # The other metric stays 0 until an entry after the snapshot is applied.
     at_snapshot = glob.glob(f"{server.data}/member/snap/*-{commit:016x}.snap")
-    return commit > 0 and (commit == int(found["applied"]) or at_snapshot)
+    return (commit == int(found["applied"]) or at_snapshot) and commit
+
+
+def apply_committed(server, port):
+    """Starts and stops the server; returns its commit index."""
+    server.spawn()
+    commit = until(lambda: has_caught_up(server, port), "the committed entries")
+    server.stop()
+    return commit
 
 
 def parse_export(text):
@@ -119,7 +128,7 @@ class Story:
         self.member.data = f"{self.home}/data"
         self.own_wal = rng.random() < 0.3
         self.member.flags += self.wal_flags(self.home)
-        self.state = None
+        self.state, self.has_uncommitted = None, False
 
     def wal_flags(self, home):
         return (f"--wal-dir={home}/wal",) * self.own_wal
@@ -187,15 +196,19 @@ class Story:
         utl("snapshot", "restore", "--bump-revision=0", path, "--data-dir", server.data, *flags)
         return server
 
-    def model(self, compact_at=None):
+    def model(self, compact_at=None, commits_all=False):
         server = self.copy(self.home)
         if len(self.cluster.members) > 1:
             # Without its peers it applies what it knows to be committed, but serves nothing.
             port = free_port()
             server.flags += (f"--listen-metrics-urls=http://127.0.0.1:{port}",)
-            server.spawn()
-            until(lambda: has_caught_up(server, port), "the committed entries")
-            server.stop()
+            wal = f"{self.folder}/model/wal" if self.own_wal else server.data
+            commit = apply_committed(server, port)
+            last = last_entry(wal)[0]
+            self.has_uncommitted = last > commit
+            if commits_all:
+                set_commit(wal, last)
+                apply_committed(server, port)
             server = self.restored(shutil.copy(db(server), server.folder), "--skip-hash-check")
         server.start()
         if compact_at is not None:
@@ -203,6 +216,9 @@ class Story:
         state = state_of(server)
         server.kill()
         return state
+
+    def readable(self):
+        return self.model(commits_all=True) if self.has_uncommitted else self.state
 
     # --- the commands ---
 
@@ -225,31 +241,33 @@ class Story:
             expect_in("start and stop the member once", done.stderr)
         return done.stdout if done.returncode == 0 else None
 
-    def expect_file(self, path):
-        expect(parse_export(utl("export", path).stdout), self.state[:2], path)
-        expect(json.loads(utl("hashkv", path, "-w", "json").stdout)["hash"], self.state.hash, path)
+    def expect_file(self, path, state):
+        expect(parse_export(utl("export", path).stdout), state[:2], path)
+        expect(json.loads(utl("hashkv", path, "-w", "json").stdout)["hash"], state.hash, path)
 
     def query(self):
         program, data = self.rng.choice(["etcd-utl", "etcd-snap"]), self.member.data
+        state = self.readable()
         if text := self.read(program, "export", data):
-            expect(parse_export(text), self.state[:2], "export")
+            expect(parse_export(text), state[:2], "export")
         if text := self.read(program, "hashkv", data, "-w", "json"):
-            expect(json.loads(text)["hash"], self.state.hash, "hashkv")
+            expect(json.loads(text)["hash"], state.hash, "hashkv")
         if text := self.read("etcd-snap", "dump", data, "-w", "json"):
-            expect(json.loads(text)["revision"], self.state.revision, "dump")
+            expect(json.loads(text)["revision"], state.revision, "dump")
 
     def extract(self):
         path = f"{self.folder}/extracted"
         if self.read("etcd-snap", "extract", self.member.data, "--force", "-o", path) is not None:
-            self.expect_file(path)
+            self.expect_file(path, self.readable())
 
     def save(self):
         path = f"{self.folder}/saved"
         if self.read("etcd-utl", "snapshot", "save", path, "--data-dir", self.member.data) is None:
             return
-        self.expect_file(path)
+        state = self.readable()
+        self.expect_file(path, state)
         server = self.restored(path)
-        expect(state_of(server.start()), self.state, "a restore of the saved file")
+        expect(state_of(server.start()), state, "a restore of the saved file")
         server.kill()
 
     def check(self):

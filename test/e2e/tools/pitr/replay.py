@@ -304,10 +304,11 @@ class Histories:
         self.expect_keys(wal, ["one", "two"], "--to-index", at + 2)
         self.expect_keys(wal, [], "--to-revision", self.revision)
 
-    def uncommitted_entries_are_left_out(self):
+    def no_uncommitted_write_is_left_out(self):
         wal = self.begun().put(self.at + 2, self.term, "uncommitted")
-        self.expect_keys(wal, ["one"])
-        expect_in("are left out (1)", restored(self.folder, wal.folder)[1])
+        self.expect_keys(wal, ["one", "uncommitted"])
+        expect_in("are included (1)", restored(self.folder, wal.folder)[1])
+        self.expect_keys(wal, ["one"], "--to-revision", self.revision + 1)
         os.truncate(wal.path, os.path.getsize(wal.path) - 9)
         self.expect_keys(wal, ["one"])
 
