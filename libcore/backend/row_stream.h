@@ -9,10 +9,10 @@
  *   POST /etcd-c/snapshot  has the MsgSnap and then the stream, and is answered as /raft/snapshot
  *                          is. The receiver checks the head again.
  *
- * The receiver accepts if the sender's store has format 3, both have the same --store-compression,
- * and its own quota is at least the sender's. After a damaged row or a wrong digest, it accepts no
- * offer until it has received a store. The sender then has to write bbolt, meets the damage, and is
- * repaired.
+ * The receiver accepts if the sender's store has format 3. It encodes the rows again if it has
+ * another --store-compression or a smaller quota; release 0.8.0 refuses them then. After a damaged
+ * row or a wrong digest, it accepts no offer until it has received a store. The sender then has to
+ * write bbolt, meets the damage, and is repaired.
  *
  * Integers are little-endian. crc, tags, heads, bodies and the format record are those of
  * doc/formats/lmdb.md.
@@ -59,9 +59,8 @@ struct bytes row_stream_head(struct row_stream_settings sender, uint8_t out[ROW_
 /* Returns true if `start` begins with an intact head. */
 bool row_stream_begins(struct bytes start);
 
-/* Returns true if a member with the settings `own` takes the stream that begins with `start`. It
- * does not if it would compress the rows in another way, or more densely. */
-bool row_stream_suits(struct bytes start, struct row_stream_settings own);
+/* Returns true if that head also names ROW_STREAM_FORMAT. */
+bool row_stream_is_known(struct bytes start);
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
@@ -91,8 +90,9 @@ struct row_stream_reader {
     row_stream_row_fn row;
     void *arg;
     enum { ROW_STREAM_AT_HEAD, ROW_STREAM_AT_FRAME, ROW_STREAM_AT_END } at;
-    struct buf held;    /* a frame that was cut by the end of a piece */
-    struct tally tally; /* at the end: what the sender has committed */
+    struct buf held;                   /* a frame that was cut by the end of a piece */
+    struct tally tally;                /* at the end: what the sender has committed */
+    struct row_stream_settings sender; /* after the head; `compression` may be unknown here */
 };
 
 /* Borrows `alloc` and `arg` until the deinit. */

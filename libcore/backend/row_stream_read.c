@@ -30,11 +30,9 @@ bool row_stream_begins(struct bytes start)
            endian_load_le32(start.data + HEAD_SUM_AT) == crc32c(bytes_of(start.data, HEAD_SUM_AT));
 }
 
-bool row_stream_suits(struct bytes start, struct row_stream_settings own)
+bool row_stream_is_known(struct bytes start)
 {
-    return row_stream_begins(start) && start.data[FORMAT_AT] == ROW_STREAM_FORMAT &&
-           start.data[COMPRESSION_AT] == own.compression &&
-           endian_load_le64(start.data + DENSE_AT) <= own.dense_bytes;
+    return row_stream_begins(start) && start.data[FORMAT_AT] == ROW_STREAM_FORMAT;
 }
 
 /* --- frames ----------------------------------------------------------------------------------- */
@@ -100,6 +98,8 @@ static int take(struct row_stream_reader *r, struct bytes unit, struct errmsg *e
 {
     if (r->at == ROW_STREAM_AT_FRAME) return take_frame(r, unit, em);
     r->at = ROW_STREAM_AT_FRAME;
+    r->sender.compression = (enum backend_compression)unit.data[COMPRESSION_AT];
+    r->sender.dense_bytes = endian_load_le64(unit.data + DENSE_AT);
     return row_stream_begins(unit) ? 0 : garbled("it does not begin as a row stream", em);
 }
 

@@ -163,7 +163,7 @@ static int begin_build(struct pusher *p, struct disk_file *file, struct backend_
     backend_build_set_effort(p->build, effort);
     if (p->c->rows == CONVERT_ROWS_SMALLEST && !packs)
         backend_build_set_retried(p->build, row_kept_codecs(encoding), retry_effort);
-    return packs ? convert__packer_new(o->parallel, p->build, how, &p->packer) : 0;
+    return packs ? convert__packer_new(o, p->build, how, &p->packer) : 0;
 }
 
 static int check_quota(const struct convert_copy *c, uint64_t bytes, struct errmsg *em)

@@ -6,6 +6,7 @@
 #include "convert/ring.h"
 
 struct convert__packer {
+    const struct alloc *alloc;
     struct backend_build *build;
     struct convert__ring ring; /* a head has ROW_CODEC_NONE unless its row has a body */
 };
@@ -73,17 +74,19 @@ int convert__packer_put_packed(struct convert__packer *p, const struct row *row,
     return convert__ring_put(&p->ring, (struct record){row->key, row->value.bytes}, head, true, em);
 }
 
-int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
+int convert__packer_new(const struct convert_opts *o, struct backend_build *build,
                         struct convert__packing how, struct convert__packer **out)
 {
-    struct convert__packer *p = alloc_zero(parallel->alloc, sizeof *p);
+    const struct alloc *alloc = o->parallel != NULL ? o->parallel->alloc : o->alloc;
+    struct convert__packer *p = alloc_zero(alloc, sizeof *p);
     if (p == NULL) return E_NOMEM;
+    p->alloc = alloc;
     p->build = build;
-    p->ring.parallel = parallel;
+    p->ring.parallel = o->parallel;
     p->ring.work = pack;
     p->ring.collect = build_batch;
     p->ring.arg = p;
-    convert__ring_init(&p->ring, NULL);
+    convert__ring_init(&p->ring, alloc);
     for (size_t i = 0; i < p->ring.count; i++) {
         p->ring.batch[i].writer.encoding = how.encoding;
         p->ring.batch[i].writer.effort = how.effort;
@@ -97,5 +100,5 @@ void convert__packer_free(struct convert__packer *p)
 {
     if (p == NULL) return;
     convert__ring_deinit(&p->ring);
-    alloc_free(p->ring.parallel->alloc, p, sizeof *p);
+    alloc_free(p->alloc, p, sizeof *p);
 }

@@ -4,7 +4,7 @@
 #define CONVERT_PACKER_H
 
 #include "backend/build.h"
-#include "env/parallel.h"
+#include "convert/convert.h"
 
 struct convert__packer;
 
@@ -14,9 +14,9 @@ struct convert__packing {
     enum backend_effort effort, retry_effort;
 };
 
-/* Gives `*out`, which borrows both pointers. `build` has the format of `how`, without
+/* Gives `*out`, which borrows `build`, and `alloc` and `parallel` of `o`. `build` has the format of `how`, without
  * compression. Errors: E_NOMEM. */
-int convert__packer_new(const struct parallel *parallel, struct backend_build *build,
+int convert__packer_new(const struct convert_opts *o, struct backend_build *build,
                         struct convert__packing how, struct convert__packer **out);
 
 /* Waits for its threads, and drops the rows that were not flushed. NULL is allowed. */

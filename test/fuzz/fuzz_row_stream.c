@@ -1,8 +1,9 @@
 /* A row stream, whole and in pieces. Both ways must end alike, and a stream that passes must have
  * become a store that the walk of a start accepts.
  *
- * The first byte is the size of a piece. If it is odd, the frames get valid checksums, so that the
- * fuzzer reaches what lies behind them. Built with PLANT_OVERFLOW it holds a bug to be found. */
+ * The first byte is the size of a piece, and chooses the receiver's compression. If it is odd, the
+ * frames get valid checksums, so that the fuzzer reaches what lies behind them. Built with
+ * PLANT_OVERFLOW it holds a bug to be found. */
 #include <stdlib.h>
 
 #include "backend/walk.h"
@@ -64,11 +65,15 @@ static int next_piece(void *arg, uint64_t unwritten_bytes, struct bytes *piece)
     return 0;
 }
 
-static int receive(struct source source)
+static int receive(struct source source, enum backend_compression own)
 {
     struct simdisk *disk = simdisk_new();
     struct errmsg em = {""};
-    const struct convert_opts o = {.disk = simdisk_face(disk), .alloc = &os_heap, .arg = &source};
+    const struct convert_opts o = {.disk = simdisk_face(disk),
+                                   .alloc = &os_heap,
+                                   .arg = &source,
+                                   .compression = own,
+                                   .dense_bytes = UINT64_MAX};
     const int rc = convert_rows_to_lmdb(&o, "db", &em, next_piece);
     const int walked = backend_walk(o.disk, "db", o.alloc, &(struct walk_opts){0}, NULL, &em);
     ASSERT(rc == 0 || rc == E_CORRUPT || rc == E_PROTO);
@@ -83,8 +88,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 2) return 0;
     uint8_t *stream = memcpy(malloc(size - 1), data + 1, size - 1);
     if (data[0] % 2 == 1) seal(stream, size - 1);
-    const int whole = receive((struct source){bytes_of(stream, size - 1), size});
-    ASSERT(whole == receive((struct source){bytes_of(stream, size - 1), data[0] / 2U + 1}));
+    const enum backend_compression own = data[0] / 2 % (BACKEND_COMPRESSION_NONE + 1);
+    const int whole = receive((struct source){bytes_of(stream, size - 1), size}, own);
+    ASSERT(whole == receive((struct source){bytes_of(stream, size - 1), data[0] / 2U + 1}, own));
     free(stream);
     return 0;
 }

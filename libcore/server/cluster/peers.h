@@ -35,8 +35,6 @@ enum { PEERS_OUTBOX_MESSAGES = 32, PEERS_URL_BYTES_MAX = 1024 };
 #define PEERS_ROWS_PATH      PEERS_OWN_PREFIX "rows"
 #define PEERS_ROWS_ACCEPTED  "send rows" /* a proxy might respond with 200 to any path */
 
-struct row_stream_settings;
-
 struct peers {
     struct peer_transport *transport;
     struct membership *joined; /* the members as the cluster listed them at a join, or NULL */
@@ -97,8 +95,6 @@ void server__on_peer_request(void *arg, struct peer_exchange *x, const struct ht
 void server__on_snapshot(void *arg, struct peer_snapshot_in *in);
 /* Serves POST /etcd-c/rows, by which a sender offers a row stream. Peer thread. */
 void server__serve_rows(struct server *s, struct peer_exchange *x, const struct http1_request *req);
-/* Returns what such an offer says of this member, or is compared with. Any thread. */
-struct row_stream_settings server__row_settings(const struct server *s);
 /* Carries out a SEND_SNAPSHOT; takes the message. Raft actor. */
 void server__send_snapshot(struct server *s, struct raft_message *m);
 /* Carries out a TRANSFER. Raft actor. */

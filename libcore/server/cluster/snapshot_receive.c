@@ -95,8 +95,7 @@ static int convert_saved(struct receiver *r, const struct convert_opts *o)
 
 static bool takes_rows(struct server *s, struct bytes head)
 {
-    return !atomic_load(&s->install.refuses_rows) &&
-           row_stream_suits(head, server__row_settings(s));
+    return !atomic_load(&s->install.refuses_rows) && row_stream_is_known(head);
 }
 
 void server__serve_rows(struct server *s, struct peer_exchange *x, const struct http1_request *req)

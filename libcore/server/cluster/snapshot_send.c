@@ -68,7 +68,7 @@ static void report(void *arg, raft_id to, int rc)
     server__raft_call(s, &o->call, step_outcome);
 }
 
-struct row_stream_settings server__row_settings(const struct server *s)
+static struct row_stream_settings row_settings(const struct server *s)
 {
     return (struct row_stream_settings){server__store_compression(s), server__dense_bytes(s)};
 }
@@ -89,7 +89,7 @@ static bool accepts_rows(struct server *s, raft_id id)
                                        .path = PEERS_ROWS_PATH,
                                        .fields = &field,
                                        .field_count = 1,
-                                       .body = row_stream_head(server__row_settings(s), head),
+                                       .body = row_stream_head(row_settings(s), head),
                                        .timeout_ms = 1000 + 2 * s->config->election_timeout};
     struct peer_reply reply = server__peer_call(s, &to, offer);
     const bool accepts = reply.status == 200 &&
@@ -111,8 +111,7 @@ static int prepare(struct sender *x)
     x->defragmentations = atomic_load(&s->space.readers.defragmentations);
     rc = storage_describe(x->image.hold.backend, x->image.read, s->alloc, &x->message, &x->em);
     if (rc == 0 && as_rows)
-        return row_stream_writer_new(s->alloc, x->image.read, server__row_settings(s), &x->rows,
-                                     &x->em);
+        return row_stream_writer_new(s->alloc, x->image.read, row_settings(s), &x->rows, &x->em);
     for (rc = rc < 0 ? rc : 1; rc > 0;) {
         server__pace(s, &x->pace);
         bool stopping = atomic_load(&s->phase) >= SERVER_STOPPING;

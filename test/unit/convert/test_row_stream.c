@@ -18,6 +18,7 @@ struct transfer {
     char folder[REALDISK_PATH_BYTES_MAX], path[REALDISK_PATH_BYTES_MAX + 8];
     struct backend_lmdb *store;
     struct backend face;
+    struct row_stream_settings settings; /* the sender's */
     struct buf stream;
     size_t at, piece_bytes;
 };
@@ -71,7 +72,7 @@ static int send_with(struct transfer *t, const struct alloc *alloc)
     struct bytes piece = bytes_str("first");
     buf_reset(&t->stream);
     assert_int_equal(t->face.read_begin(t->face.arg, &read, NULL), 0);
-    int rc = row_stream_writer_new(alloc, read, SETTINGS, &writer, &t->w.em);
+    int rc = row_stream_writer_new(alloc, read, t->settings, &writer, &t->w.em);
     while (rc == 0 && piece.len > 0) {
         rc = row_stream_write(writer, &piece, &t->w.em);
         if (rc == 0) assert_int_equal(buf_put_bytes(&t->stream, piece), 0);
@@ -98,6 +99,9 @@ static void open_sender(struct transfer *t, struct backend_encoding encoding, si
     assert_int_equal(backend_lmdb_open(&o, &t->store, NULL), 0);
     t->face = backend_lmdb_face(t->store);
     t->w.o.arg = t;
+    t->w.o.compression = encoding.compression;
+    t->w.o.dense_bytes = SETTINGS.dense_bytes;
+    t->settings = (struct row_stream_settings){encoding.compression, SETTINGS.dense_bytes};
     fill(t, rows);
 }
 
@@ -152,6 +156,14 @@ static void expect_refused(struct transfer *t, int rc, const char *why)
     assert_int_equal(receive(t), rc);
     if (strstr(t->w.em.text, why) == NULL) fail_msg("no \"%s\" in: %s", why, t->w.em.text);
     assert_int_not_equal(kind_of_file(&t->w, "to"), CONVERT_LMDB);
+}
+
+enum receiver { EQUAL, SMALLER_QUOTA, UNCOMPRESSED, RECEIVERS };
+
+static void choose_receiver(struct transfer *t, enum receiver r)
+{
+    t->w.o.compression = r == UNCOMPRESSED ? BACKEND_COMPRESSION_NONE : SETTINGS.compression;
+    t->w.o.dense_bytes = SETTINGS.dense_bytes - (r == SMALLER_QUOTA);
 }
 
 /* --- frames ----------------------------------------------------------------------------------- */
@@ -275,8 +287,9 @@ static void a_value_that_only_decompression_shows_damaged_is_found(void **state)
     begin(&t, MANY);
     const struct parallel parallel = {t.w.o.alloc, three_cores, start_late, join_late};
     uint8_t *frame = last_frame_of(&t, ROW_FIRST);
-    for (int threads = 0; threads < 2; threads++) {
-        t.w.o.parallel = threads ? &parallel : NULL;
+    for (int turn = 0; turn < 2 * RECEIVERS; turn++) {
+        t.w.o.parallel = turn % 2 ? &parallel : NULL;
+        choose_receiver(&t, (enum receiver)(turn / 2));
         (void)expect_received(&t);
         flip_at_the_sender(frame, frame_bytes(frame) - 1, 1);
         expect_refused(&t, E_CORRUPT, "1500,0: the value does not decompress");
@@ -348,19 +361,31 @@ static void only_format_3_is_sent(void **state)
     end(&t);
 }
 
-static void only_equal_settings_and_no_smaller_quota_suit(void **state)
+static void the_receiver_encodes_rows_by_its_own_settings(void **state)
 {
-    static const struct row_stream_settings ZSTD = {BACKEND_COMPRESSION_ZSTD, 1 << 30};
-    static const struct row_stream_settings LARGER = {BACKEND_COMPRESSION_AUTO, UINT64_MAX};
-    uint8_t raw[ROW_STREAM_HEAD_BYTES];
-    assert_true(row_stream_suits(row_stream_head(SETTINGS, raw), SETTINGS));
-    assert_true(row_stream_suits(row_stream_head(SETTINGS, raw), LARGER));
-    assert_false(row_stream_suits(bytes_of(raw, sizeof raw - 1), SETTINGS));
-    assert_false(row_stream_suits(row_stream_head(LARGER, raw), SETTINGS));
-    assert_false(row_stream_suits(row_stream_head(SETTINGS, raw), ZSTD));
+    enum { AUTO = BACKEND_COMPRESSION_AUTO, ZSTD, NONE, KINDS };
+    size_t bytes[KINDS][KINDS]; /* by sender and receiver */
+    size_t smaller_quota = 0;
+    for (enum backend_compression from = 0; from <= BACKEND_COMPRESSION_NONE; from++) {
+        struct transfer t;
+        open_sender(&t, (struct backend_encoding){3, from}, 300);
+        assert_int_equal(send_with(&t, &t.heap.alloc), 0);
+        for (enum backend_compression to = 0; to <= BACKEND_COMPRESSION_NONE; to++) {
+            t.w.o.compression = to;
+            bytes[from][to] = expect_received(&t);
+        }
+        choose_receiver(&t, SMALLER_QUOTA);
+        if (from == BACKEND_COMPRESSION_AUTO) smaller_quota = expect_received(&t);
+        end(&t);
+    }
+    assert_true(bytes[ZSTD][ZSTD] < bytes[AUTO][AUTO]);
+    assert_in_range(smaller_quota, 1, bytes[ZSTD][ZSTD]);
+    assert_in_range(bytes[AUTO][ZSTD], 1, bytes[ZSTD][ZSTD]);
+    assert_in_range(bytes[NONE][AUTO], 1, bytes[ZSTD][ZSTD]);
+    assert_int_equal(bytes[AUTO][NONE], bytes[NONE][NONE]);
 }
 
-static void a_head_of_another_format_does_not_suit(void **state)
+static void a_head_of_another_format_is_not_known(void **state)
 {
     uint8_t raw[ROW_STREAM_HEAD_BYTES];
     const struct bytes head = row_stream_head(SETTINGS, raw);
@@ -371,7 +396,7 @@ static void a_head_of_another_format_does_not_suit(void **state)
         raw[HEAD_FORMAT_AT] = format;
         endian_store_le32(raw + sum_at, crc32c(bytes_of(raw, sum_at)));
         assert_true(row_stream_begins(head));
-        assert_int_equal(row_stream_suits(head, SETTINGS), format == 3);
+        assert_int_equal(row_stream_is_known(head), format == 3);
     }
 }
 
@@ -404,7 +429,10 @@ static void each_failed_allocation_is_an_error(void **state)
 {
     struct transfer t;
     begin(&t, 20);
-    assert_true(test_heap_every_failure(one_run, &t) > 8);
+    for (enum receiver r = 0; r < RECEIVERS; r++) {
+        choose_receiver(&t, r);
+        assert_true(test_heap_every_failure(one_run, &t) > 8);
+    }
     end(&t);
 }
 
@@ -421,8 +449,8 @@ int main(void)
         cmocka_unit_test(no_change_of_tag_key_or_head_makes_a_store),
         cmocka_unit_test(the_sender_stops_at_a_damaged_record),
         cmocka_unit_test(only_format_3_is_sent),
-        cmocka_unit_test(only_equal_settings_and_no_smaller_quota_suit),
-        cmocka_unit_test(a_head_of_another_format_does_not_suit),
+        cmocka_unit_test(the_receiver_encodes_rows_by_its_own_settings),
+        cmocka_unit_test(a_head_of_another_format_is_not_known),
         cmocka_unit_test(each_failed_write_is_an_error),
         cmocka_unit_test(each_failed_allocation_is_an_error),
     };

@@ -55,11 +55,11 @@ def files_of_a_transfer(folder, as_rows):
     """Freeing a file at once would stall the syncs of the WAL."""
     if subprocess.run(["strace", "-o", os.devnull, "true"], check=False).returncode != 0:
         raise Skip("strace may not trace")
-    cluster = Cluster(folder, *EARLY_SNAPSHOTS).start()
+    cluster = Cluster(folder, *EARLY_SNAPSHOTS, proxied=not as_rows).start()
     calls = pathlib.Path(folder, "calls")
     behind = cluster.others(cluster.leader())[0]
-    if not as_rows:
-        behind.flags += ("--store-compression=none",)
+    if not as_rows:  # as upstream, it does not know the offer
+        cluster.network.replacements[behind] = (b"/etcd-c/rows", b"/etcd-c/none")
     behind.kill()
     outrun(cluster.others(behind))
     behind.wrap = ("strace", "-Dfy", "-e", "trace=ftruncate,fdatasync", "-o", str(calls))

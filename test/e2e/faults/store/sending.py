@@ -72,11 +72,12 @@ def a_repair_carries_rows(folder: str) -> None:
     expect_caught_up(cluster, victim)
 
 
-def other_settings_get_bbolt(folder: str, flag: str) -> None:
+def other_settings_get_rows_too(folder: str, flag: str) -> None:
     cluster, behind = with_one_behind(folder)
     behind.flags += (flag,)
-    assert received_bytes(behind.start()) > PLAIN_BYTES
+    assert received_bytes(behind.start()) < PLAIN_BYTES / 4
     expect_caught_up(cluster, behind)
+    expect(size_of(behind) > PLAIN_BYTES, flag.endswith("none"), "the rows are uncompressed")
 
 
 def upstream_gets_and_sends_bbolt(folder: str, sends: bool) -> None:
@@ -193,7 +194,8 @@ def register(tap: Tap) -> None:
     ):
         tap.long_case(name(case), case)
     for flag in ("--store-compression=none", "--quota-backend-bytes=99000000"):
-        tap.long_case(f"{name(other_settings_get_bbolt)} ({flag})", other_settings_get_bbolt, flag)
+        tap.long_case(f"{name(other_settings_get_rows_too)} ({flag})",
+                      other_settings_get_rows_too, flag)
     for sends, role in enumerate(("receives", "sends")):
         tap.long_case(f"{name(upstream_gets_and_sends_bbolt)} (it {role})",
                       upstream_gets_and_sends_bbolt, bool(sends))
