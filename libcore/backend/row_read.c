@@ -113,10 +113,10 @@ struct verified {
 };
 
 /* A processor waits for, or drops, the prefetches of a whole page at once. Spread over the checksum
- * of a long record, they overlap with it. A stride is whole rounds of crc32c.c. */
+ * of a long record, they overlap with it. A stride is a long block of crc32c.c. */
 static uint32_t crc_beside_prefetch(uint32_t crc, struct bytes s, const uint8_t *page)
 {
-    enum { LINE_BYTES = 64, STRIDE_BYTES = 576, STRIDE_LINES = 8, PAGE_BYTES = 4096 };
+    enum { LINE_BYTES = 64, STRIDE_BYTES = 512, STRIDE_LINES = 8, PAGE_BYTES = 4096 };
     for (size_t at = 0; at < PAGE_BYTES;) {
         for (size_t i = 0; i < STRIDE_LINES; i++, at += LINE_BYTES)
             __builtin_prefetch(page + at);

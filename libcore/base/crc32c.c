@@ -48,72 +48,48 @@ __attribute__((target("sse4.2"))) static uint32_t update_sse42(uint32_t crc, con
     return ~c32;
 }
 
-/* The instruction takes three cycles, but one can start in each, so three lanes are summed at once.
- * A lane is moved past the n bytes after it by multiplying with x^(8n - 33) modulo the
- * polynomial. */
-enum { LANE_BYTES = 80, BLOCK_BYTES = 3 * LANE_BYTES };
-#define PAST_ONE_LANE  0x39D3B296
-#define PAST_TWO_LANES 0x878A92A7
-#define PAST_BLOCK     0x299847D5
+/* The instruction takes three cycles, but one or more can start in each, so a block has lanes that
+ * are summed at once. A sum is moved past the n bytes after it by multiplying with x^(8n - 33)
+ * modulo the polynomial. Long blocks hide that step, and short ones take most of the rest. */
+enum { LANES = 4, LANES_FROM_BYTES = 256 };
+
+struct block {
+    size_t lane_bytes;
+    uint32_t past[LANES]; /* those factors for one lane, for two, and so on */
+};
+
+static const struct block LONG_BLOCK = {128, {0x0D3B6092, 0xB9E02B86, 0xD270F1A2, 0xDD7E3B0C}};
+static const struct block SHORT_BLOCK = {64, {0x9E4ADDF8, 0x0D3B6092, 0xAB7AFF2A, 0xB9E02B86}};
+
+__attribute__((target("pclmul"))) static inline __m128i product_of(uint64_t a, uint32_t b)
+{
+    return _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)a), _mm_cvtsi64_si128(b), 0);
+}
+
+/* No lane starts from `sum`, so none waits for the block before. */
+__attribute__((target("sse4.2,pclmul"), always_inline)) static inline uint64_t
+add_block(uint64_t sum, const uint8_t *p, const struct block *b)
+{
+    uint64_t lane[LANES] = {0};
+#pragma GCC unroll 16
+    for (size_t at = 0; at < b->lane_bytes; at += 8) {
+#pragma GCC unroll 4
+        for (size_t i = 0; i < LANES; i++)
+            lane[i] = _mm_crc32_u64(lane[i], endian_load_le64(p + i * b->lane_bytes + at));
+    }
+    const __m128i moved = product_of(lane[2], b->past[0]) ^ product_of(lane[1], b->past[1]) ^
+                          product_of(lane[0], b->past[2]) ^ product_of(sum, b->past[3]);
+    return lane[3] ^ _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(moved));
+}
 
 __attribute__((target("sse4.2,pclmul"))) static uint32_t update_lanes(uint32_t crc,
                                                                       const uint8_t *p, size_t len)
 {
-    const __m128i factors = _mm_set_epi64x(PAST_ONE_LANE, PAST_TWO_LANES);
-    uint64_t sum = ~crc; /* no lane starts from it, so none waits for the block before */
-    for (; len >= BLOCK_BYTES; len -= BLOCK_BYTES, p += BLOCK_BYTES) {
-        uint64_t a = 0, b = 0, c = 0;
-#pragma GCC unroll 10
-        for (size_t at = 0; at < LANE_BYTES; at += 8) {
-            a = _mm_crc32_u64(a, endian_load_le64(p + at));
-            b = _mm_crc32_u64(b, endian_load_le64(p + at + LANE_BYTES));
-            c = _mm_crc32_u64(c, endian_load_le64(p + at + (size_t)2 * LANE_BYTES));
-        }
-        __m128i lanes = _mm_set_epi64x((int64_t)b, (int64_t)a);
-        __m128i moved = _mm_xor_si128(_mm_clmulepi64_si128(lanes, factors, 0x00),
-                                      _mm_clmulepi64_si128(lanes, factors, 0x11));
-        moved = _mm_xor_si128(moved, _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)sum),
-                                                          _mm_cvtsi64_si128(PAST_BLOCK), 0));
-        sum = c ^ _mm_crc32_u64(0, (uint64_t)_mm_cvtsi128_si64(moved));
-    }
-    return update_sse42(~(uint32_t)sum, p, len);
-}
-
-/* The multiplier is almost idle in that loop. Here it takes half of the bytes. Four vectors stand
- * for all bytes so far. Each round moves their words on by ROUND_BYTES, and adds the bytes that it
- * finds there. The instruction sums the gap before those bytes, and that is added to the first. */
-enum { VECTORS = 4, VECTORS_BYTES = 16 * VECTORS, GAP_BYTES = 64 };
-enum { ROUND_BYTES = GAP_BYTES + VECTORS_BYTES, ROUNDS_FROM_BYTES = 512 };
-#define PAST_ROUND          0x0D3B6092
-#define PAST_ROUND_AND_WORD 0x6992CEA2
-
-__attribute__((target("avx2,pclmul"))) static uint32_t update_rounds(uint32_t crc, const uint8_t *p,
-                                                                     size_t len)
-{
-    const __m128i factors = _mm_set_epi64x(PAST_ROUND, PAST_ROUND_AND_WORD);
-    __m128i v[VECTORS];
-#pragma GCC unroll 4
-    for (size_t i = 0; i < VECTORS; i++)
-        v[i] = _mm_loadu_si128((const void *)(p + 16 * i));
-    v[0] ^= _mm_cvtsi64_si128(~crc);
-    p += VECTORS_BYTES;
-    for (len -= VECTORS_BYTES; len >= ROUND_BYTES; len -= ROUND_BYTES, p += ROUND_BYTES) {
-        uint64_t gap = 0;
-#pragma GCC unroll 8
-        for (size_t at = 0; at < GAP_BYTES; at += 8)
-            gap = _mm_crc32_u64(gap, endian_load_le64(p + at));
-#pragma GCC unroll 4
-        for (size_t i = 0; i < VECTORS; i++) {
-            __m128i next = _mm_loadu_si128((const void *)(p + GAP_BYTES + 16 * i));
-            if (i == 0) next ^= _mm_cvtsi64_si128((int64_t)gap);
-            v[i] = _mm_clmulepi64_si128(v[i], factors, 0x00) ^
-                   _mm_clmulepi64_si128(v[i], factors, 0x11) ^ next;
-        }
-    }
-    uint64_t sum = 0;
-#pragma GCC unroll 4
-    for (size_t i = 0; i < VECTORS; i++)
-        sum = _mm_crc32_u64(_mm_crc32_u64(sum, (uint64_t)v[i][0]), (uint64_t)v[i][1]);
+    uint64_t sum = ~crc;
+    for (const size_t n = LANES * LONG_BLOCK.lane_bytes; len >= n; len -= n, p += n)
+        sum = add_block(sum, p, &LONG_BLOCK);
+    for (const size_t n = LANES * SHORT_BLOCK.lane_bytes; len >= n; len -= n, p += n)
+        sum = add_block(sum, p, &SHORT_BLOCK);
     return update_sse42(~(uint32_t)sum, p, len);
 }
 #elif defined(__aarch64__)
@@ -136,10 +112,7 @@ uint32_t crc32c_update(uint32_t crc, const void *data, size_t len)
 {
 #if defined(__x86_64__)
     if (__builtin_cpu_supports("sse4.2")) {
-        bool lanes = len >= BLOCK_BYTES && __builtin_cpu_supports("pclmul");
-        /* Processors from before AVX2 have a slow multiplier. */
-        if (lanes && len >= ROUNDS_FROM_BYTES && __builtin_cpu_supports("avx2"))
-            return update_rounds(crc, data, len);
+        bool lanes = len >= LANES_FROM_BYTES && __builtin_cpu_supports("pclmul");
         return lanes ? update_lanes(crc, data, len) : update_sse42(crc, data, len);
     }
 #elif defined(__aarch64__)
@@ -166,8 +139,7 @@ static const uint32_t POWERS[POWER_COUNT] = {
 /* The crc instruction reduces the upper powers of the product, which are its low half. */
 __attribute__((target("sse4.2,pclmul"))) static uint32_t multiply_clmul(uint32_t a, uint32_t b)
 {
-    __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128(a), _mm_cvtsi64_si128(b), 0);
-    uint64_t wide = (uint64_t)_mm_cvtsi128_si64(product) << 1;
+    uint64_t wide = (uint64_t)_mm_cvtsi128_si64(product_of(a, b)) << 1;
     return _mm_crc32_u32(0, (uint32_t)wide) ^ (uint32_t)(wide >> 32);
 }
 #endif

@@ -52,7 +52,7 @@ static void crc_knows_its_check_value(void **state)
 static void crc_of_every_length_and_alignment(void **state)
 {
     (void)state;
-    uint8_t data[720];
+    uint8_t data[1300];
     struct prng p;
     prng_init(&p, 4);
     for (size_t i = 0; i < sizeof data; i++)
