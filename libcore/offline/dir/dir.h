@@ -67,7 +67,7 @@ struct offline_dir {
     struct offline_db *current; /* store.db itself, if there was nothing to apply */
     struct membership *members;
     struct wal_snapshot applied;
-    size_t in_doubt; /* its requests that are not known to be committed */
+    size_t in_doubt; /* the last so many of its entries are not known to be committed */
 
     /* private */
     enum offline_dir_use use;

@@ -198,8 +198,9 @@ int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, str
 
 void offline_dir_warn_of_uncommitted(const struct offline_dir *d)
 {
-    offline__warn_of_uncommitted(d->o, d->paths.root, d->in_doubt,
-                                 offline_dir_requests_after(d, d->applied.index));
+    const size_t uncommitted = offline_dir_requests_after(d, d->applied.index - d->in_doubt);
+    const size_t left_out = offline_dir_requests_after(d, d->applied.index);
+    offline__warn_of_uncommitted(d->o, d->paths.root, uncommitted - left_out, left_out);
 }
 
 size_t offline_dir_member_count(const struct offline_dir *d)

@@ -156,7 +156,7 @@ static int apply_in_doubt(struct replay *p, const struct apply_entry *e,
     int rc = storage_applier_commit(&p->applier, p->em);
     if (rc < 0) return rc;
     rc = apply_one(p, e);
-    if (rc == 0) done->in_doubt += e->data.len > 0;
+    if (rc == 0) done->in_doubt++;
     if (rc != E_CORRUPT) return rc;
     errmsg_prefix(p->em, "cannot apply entry %" PRIu64, e->index);
     if (p->o->warn != NULL) p->o->warn(p->o->warn_arg, p->em->text);

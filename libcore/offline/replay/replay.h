@@ -41,7 +41,7 @@ struct offline__replayed {
     bool copied;      /* the temporary copy was made */
     int64_t revision; /* 0: it was not loaded */
     raft_index index; /* of the last entry that was applied */
-    size_t in_doubt;  /* applied requests that are not known to be committed */
+    size_t in_doubt;  /* the last so many of them are not known to be committed */
 };
 
 /* Copies `store`, which has been scanned, to `temp_dir` and applies the committed entries to the
