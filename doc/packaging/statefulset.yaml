@@ -130,7 +130,7 @@ spec:
           projected:
             sources:
               - configMap: {name: etcd-pod}
-              # From restore.yaml, and from the job below.
+              # From restore.yaml, and from the Deployment below.
               - configMap: {name: etcd-restore, optional: true}
               - configMap: {name: etcd-mark, optional: true}
         - name: tls
@@ -166,19 +166,21 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: etcd-setup}
 subjects:
   - {kind: ServiceAccount, name: etcd-setup}
 ---
-# Once the cluster serves, this job writes the ConfigMap etcd-mark. Pods that have all lost their
-# volumes then wait, instead of bootstrapping an empty cluster.
-apiVersion: batch/v1
-kind: Job
+# Once the cluster serves, this pod writes the ConfigMap etcd-mark. Pods that have all lost their
+# volumes then wait, instead of bootstrapping an empty cluster. A Job could not change its image.
+apiVersion: apps/v1
+kind: Deployment
 metadata:
   name: etcd-setup
 spec:
-  backoffLimit: 10
-  # A Job cannot change, so it makes way for the next `kubectl apply`.
-  ttlSecondsAfterFinished: 0
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {app: etcd-setup}
   template:
+    metadata:
+      labels: {app: etcd-setup}
     spec:
-      restartPolicy: OnFailure
       serviceAccountName: etcd-setup
       enableServiceLinks: false
       securityContext:
@@ -189,7 +191,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: setup
-          command: [etcd, pod, setup, --name=etcd]
+          command: [etcd, pod, setup, --name=etcd, --stay]
           image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
           resources:
             requests: {cpu: 10m, memory: 64Mi}

@@ -7,8 +7,8 @@ static const char *const CAUSES[HEALTH_POD_CAUSES] = {
     [HEALTH_POD_NO_SOURCE] = "the backup is not ready; see the log of the pod that fetches it",
     [HEALTH_POD_RESIZING] = "a pod that lacks the new number of members neither restores nor "
                             "bootstraps; if no roll replaces this pod, delete it",
-    [HEALTH_POD_UNMARKED] = "the setup job has not raised the mark to the restore's number; if "
-                            "that job cannot run, delete the ConfigMap of the mark",
+    [HEALTH_POD_UNMARKED] = "the setup job has not recorded the lower number of members; if that "
+                            "job cannot run, see \"The setup job\" in kubernetes.md",
     [HEALTH_POD_UNPROMISED] = "not all members have stopped; a restore needs every pod",
     [HEALTH_POD_PROMISED] = "the first pod has not finished or abandoned the restore",
     [HEALTH_POD_NO_WITNESS] = "a silent pod may have newer data; start the first pod, or delete "
@@ -66,38 +66,46 @@ static struct health_pod_step wait_for(enum health_pod_cause cause, uint64_t num
 
 /* --- outside a restore ------------------------------------------------------------------------ */
 
-/* With an outdated list, the first pod would not wait for the pods that the list lacks. Beside a
- * lone pod, those outside the StatefulSet may be a quorum, which an old mark would let start. */
-static enum health_pod_cause delay_of_restore(const struct health_pod_facts *f)
+static uint64_t highest_used(const struct health_pod_facts *f, const struct census *c)
+{
+    return larger(f->mark.number, c->highest);
+}
+
+/* The first pod waits only for the pods in its list. The others would start by a mark that still
+ * counts them, and their data would outrank that of a lower number. */
+static enum health_pod_cause delay_of_restore(const struct health_pod_facts *f,
+                                              const struct census *c)
 {
     if (f->list_is_outdated) return HEALTH_POD_RESIZING;
-    if (f->count == 1 && f->has_mark && f->mark < f->wanted) return HEALTH_POD_UNMARKED;
+    if (f->mark.current > f->count) return HEALTH_POD_UNMARKED;
+    if (!c->any_data && f->wanted < highest_used(f, c)) return HEALTH_POD_ALL_LOST;
     return HEALTH_POD_NO_SOURCE;
 }
 
 /* All pods record a consent before any starts, so that the new cluster's data has one number. */
 static struct health_pod_step without_data(const struct health_pod_facts *f, const struct census *c)
 {
-    const bool consents = f->consent > f->mark && f->consent >= c->highest;
-    if (f->wanted > 0) return wait_for(delay_of_restore(f), f->wanted);
+    const bool consents = f->consent > f->mark.number && f->consent >= c->highest;
+    const uint64_t used = highest_used(f, c);
+    if (f->wanted > 0) return wait_for(delay_of_restore(f, c), larger(f->wanted, used));
     if (f->list_is_outdated) return wait_for(HEALTH_POD_RESIZING, 0);
     if (!c->all_answered) return wait_for(HEALTH_POD_INCOMPLETE, 0);
-    if (!consents && (f->has_mark || c->highest > 0))
-        return wait_for(HEALTH_POD_ALL_LOST, larger(f->mark, c->highest));
+    if (!consents && (f->mark.exists || used > 0)) return wait_for(HEALTH_POD_ALL_LOST, used);
+    if (f->mark.current > f->count) return wait_for(HEALTH_POD_UNMARKED, f->consent);
     if (f->reports[f->own].number < f->consent) return step_of(HEALTH_POD_RESET, f->consent);
     return c->lowest < f->consent ? wait_for(HEALTH_POD_INCOMPLETE, f->consent)
                                   : step_of(HEALTH_POD_START, 0);
 }
 
-/* The first pod takes part in every restore, and a running one has had a witness itself. The mark
- * lets a majority start without either. */
+/* A running pod has had a witness itself. The first pod takes part in every restore, and so do
+ * those that the mark counts. They vouch for no other, since they may be held by a promise. */
 static bool has_witness(const struct health_pod_facts *f, const struct census *c)
 {
+    const struct health_pod_report *own = &f->reports[f->own];
     if (c->any_runs) return true;
     /* This empty volume has seen a restore, whose data may be at a pod that is silent or lost. */
-    if (f->reports[f->own].number > c->newest) return false;
-    return f->reports[0].has_data || c->all_answered ||
-           (f->has_mark && c->newest >= larger(f->mark, f->wanted));
+    if (own->number > c->newest) return false;
+    return c->all_answered || (own->has_data && f->own < larger(f->mark.current, 1));
 }
 
 static struct health_pod_step with_data(const struct health_pod_facts *f, const struct census *c)
@@ -107,7 +115,7 @@ static struct health_pod_step with_data(const struct health_pod_facts *f, const 
     if (f->reports[f->own].number != c->newest) return step_of(HEALTH_POD_RESET, c->newest);
     for (const struct health_pod_report *r = f->reports; r < f->reports + f->count; r++)
         step.has_auth |= r->has_data && r->has_auth && r->number == c->newest;
-    if (f->own == 0 && f->wanted > c->newest) step.cause = delay_of_restore(f);
+    if (f->own == 0 && f->wanted > c->newest) step.cause = delay_of_restore(f, c);
     return step;
 }
 
@@ -120,8 +128,8 @@ static struct health_pod_step settle(const struct health_pod_facts *f, const str
 
 bool health_pod_needs_source(const struct health_pod_facts *f)
 {
-    return f->own == 0 && f->wanted > census_of(f).newest &&
-           delay_of_restore(f) == HEALTH_POD_NO_SOURCE;
+    const struct census c = census_of(f);
+    return f->own == 0 && f->wanted > c.newest && delay_of_restore(f, &c) == HEALTH_POD_NO_SOURCE;
 }
 
 static struct health_pod_step lead(const struct health_pod_facts *f, const struct census *c)
@@ -168,4 +176,22 @@ bool health_pod_may_stop(const struct health_pod_facts *f)
 bool health_pod_stops(struct health_pod_step step)
 {
     return step.action != HEALTH_POD_WAIT && step.action != HEALTH_POD_START;
+}
+
+/* --- the setup job ---------------------------------------------------------------------------- */
+
+/* A new mark, or one that uses a consent up, would keep the cluster from bootstrapping, and so
+ * waits until it serves. A ready pod has had a witness, so no earlier mark is needed. */
+bool health_pod_update_mark(struct health_pod_mark *mark, const struct health_pod_release *r)
+{
+    if (!mark->exists && r->ready == 0) return false;
+    mark->exists = true;
+    if (r->members < mark->current) {
+        /* The claims that leave have the last number, so a second run of it would look the same. */
+        if (mark->number > 0) mark->number++;
+        mark->current = r->members;
+    }
+    if (r->pods == r->members && r->ready == r->members) mark->current = r->members;
+    mark->number = larger(mark->number, larger(r->wanted, r->ready > 0 ? r->consent : 0));
+    return mark->current == r->members && mark->number >= r->consent;
 }

@@ -34,6 +34,13 @@ struct health_pod_report {
     uint64_t attempt_id, attempt_number;
 };
 
+/* The mark lies outside the volumes. Before it exists, the release may supply `current`. */
+struct health_pod_mark {
+    bool exists;      /* the cluster has served */
+    uint64_t number;  /* without data, no lower restore runs, and only a higher consent */
+    uint64_t current; /* the first so many pods have missed no restore, and the next needs them */
+};
+
 struct health_pod_facts {
     struct health_pod_report reports[HEALTH_PODS_MAX]; /* in the order of --initial-cluster */
     size_t count, own;
@@ -41,10 +48,7 @@ struct health_pod_facts {
     uint64_t wanted, consent, promised;
     bool source_is_ready;  /* it offers the backup for `wanted` */
     bool list_is_outdated; /* the StatefulSet is to have another number of pods than `count` */
-    /* The mark lies outside the volumes. It exists once the cluster has served, and has the highest
-     * number of a restore that was wanted, or of a consent that was used. */
-    bool has_mark;
-    uint64_t mark;
+    struct health_pod_mark mark;
 };
 
 enum health_pod_action {
@@ -88,6 +92,16 @@ bool health_pod_may_stop(const struct health_pod_facts *f);
 
 /* Returns true if a running member must stop for the step. */
 bool health_pod_stops(struct health_pod_step step);
+
+/* What the setup job knows. The numbers of restores are as in the facts. */
+struct health_pod_release {
+    uint64_t wanted, consent;
+    uint64_t members;     /* the number of pods that there are to be; 0: it never changes */
+    uint64_t pods, ready; /* how many there are */
+};
+
+/* Brings `mark` up to date as far as is safe. Returns false if the rest needs more ready pods. */
+bool health_pod_update_mark(struct health_pod_mark *mark, const struct health_pod_release *r);
 
 /* Returns a static text for the log. */
 const char *health_pod_cause_text(enum health_pod_cause cause);

@@ -79,9 +79,3 @@ void pod__api_close(struct pod_api *a)
 {
     tls_context_free(a->tls);
 }
-
-bool pod__has_ready_pod(struct bytes statefulset)
-{
-    const struct bytes ready = POD_JSON_AT(statefulset, "status", "readyReplicas");
-    return ready.len > 0 && !bytes_eq(ready, bytes_str("0"));
-}

@@ -10,10 +10,13 @@
 #include "pod.h"
 #include "pod_int.h"
 
+#define STAY_PAUSE_NS (UINT64_C(10) * POD_PAUSE_NS)
+
 struct flags {
     struct bytes name, common_name, hosts, account_dir, data_dir, pod_dir;
     struct bytes url, file, cert_file, key_file, ca_file;
     int64_t members, number;
+    bool stay;
     struct subcommand_flags common;
 };
 
@@ -24,6 +27,7 @@ static const struct cli_flag SETUP_FLAGS[] = {
     {"members", CLI_INT, 0, AT(members), NULL, "number of its pods", NULL},
     {"common-name", CLI_STRING, 0, AT(common_name), NULL, "CommonName of the members", NULL},
     {"hosts", CLI_STRING, 0, AT(hosts), NULL, "names of the members; empty: make no Secrets", NULL},
+    {"stay", CLI_BOOL, 0, AT(stay), NULL, "keep the mark up to date, and never exit", NULL},
     {"pod-dir", CLI_STRING, 0, AT(pod_dir), "/etc/etcd-pod", "as that of the members", NULL},
     {"account-dir", CLI_STRING, 0, AT(account_dir), "/var/run/secrets/kubernetes.io/serviceaccount",
      "directory of the service account's files", NULL}};
@@ -69,8 +73,13 @@ static int set_up(void *arg, struct cli_call *call, struct errmsg *em)
                                 .hosts = {hosts.items, hosts.count},
                                 .members = f->members,
                                 .log = subcommand_open_log(arg, LOG_INFO)};
-    const int rc = pod__set_up(&s, call->program->arena, em);
-    return status_of(rc < 0 ? rc : pod__mark(&s, em), em);
+    int rc = pod__set_up(&s, call->program->arena, em);
+    if (rc == 0) rc = pod__mark(&s, em);
+    while (rc == 0 && f->stay) {
+        thread_pause(STAY_PAUSE_NS);
+        rc = pod__mark(&s, em);
+    }
+    return status_of(rc, em);
 }
 
 /* Serves until a signal ends the process. */

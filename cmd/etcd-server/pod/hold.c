@@ -5,8 +5,10 @@
  *   source        the URL of the pod that has the backup
  *   restore       the number of the wanted restore
  *   new-cluster   the number of a consent to a new cluster
- *   members       the number of pods that the StatefulSet is to have
- *   mark          the mark; missing until the cluster has served */
+ *   members       the number of pods that the StatefulSet is to have; missing if it never changes
+ *   mark          the mark's number; missing until the cluster has served
+ *   current       the number of pods that the mark counts
+ *   first-members stands in for `current`, if no mark has ever been written */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -134,8 +136,11 @@ static int read_orders(struct pod *p, struct errmsg *em)
     int rc = pod__read_setting(dir, "restore", &p->f.wanted, em);
     if (rc >= 0) rc = pod__read_setting(dir, "new-cluster", &p->f.consent, em);
     if (rc >= 0) rc = pod__read_setting(dir, "members", &members, em);
-    if (rc >= 0) rc = pod__read_setting(dir, "mark", &p->f.mark, em);
-    p->f.has_mark = rc > 0;
+    if (rc >= 0) rc = pod__read_setting(dir, "current", &p->f.mark.current, em);
+    if (rc == 0) rc = pod__read_setting(dir, "first-members", &p->f.mark.current, em);
+    if (rc >= 0) rc = pod__read_setting(dir, "mark", &p->f.mark.number, em);
+    p->f.mark.exists = rc > 0;
+    if (members == 0) p->f.mark.current = p->f.count; /* no pod is ever outside */
     p->f.list_is_outdated = members != 0 && members != p->f.count;
     return rc < 0 ? rc : 0;
 }

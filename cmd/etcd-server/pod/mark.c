@@ -16,19 +16,27 @@ static const struct pod_object MARK = {"api", "configmaps", "", "-mark"};
 static const struct pod_object OWNER = {"api", "configmaps", "", "-pod"};
 
 struct mark {
-    bool exists;
-    uint64_t number;
-    struct bytes version; /* which keeps a slower job from lowering the number */
+    struct health_pod_mark stored;
+    struct bytes version; /* which keeps a slower job from undoing a change */
 };
+
+/* Returns 0 if there is no such number. Kubernetes leaves out a count of 0. */
+static uint64_t count_at(struct bytes json, const char *part, const char *key)
+{
+    uint64_t count = 0;
+    return text_parse_uint(POD_JSON_AT(json, part, key), 10, &count, NULL) == 0 ? count : 0;
+}
 
 static int read_mark(const struct pod_api *a, struct mark *m, struct errmsg *em)
 {
     struct bytes json;
     const int rc = pod__request(a, "GET", MARK, BYTES_EMPTY, &json, em);
-    *m = (struct mark){.exists = rc == POD_FOUND};
-    if (!m->exists) return rc;
+    *m = (struct mark){.stored.exists = rc == POD_FOUND};
+    if (!m->stored.exists) return rc;
+    m->stored.current = count_at(json, "data", "current");
     m->version = POD_JSON_AT(json, "metadata", "resourceVersion");
-    if (text_parse_uint(POD_JSON_AT(json, "data", "mark"), 10, &m->number, NULL) == 0) return 0;
+    if (text_parse_uint(POD_JSON_AT(json, "data", "mark"), 10, &m->stored.number, NULL) == 0)
+        return 0;
     errmsg_set(em, "the ConfigMap %s%s has no number under the key mark", a->s->name, MARK.suffix);
     return E_INVAL;
 }
@@ -41,7 +49,8 @@ static void put_name(struct json_writer *w, const struct pod_api *a, struct pod_
 }
 
 /* It has no labels, by which Argo CD could take it for its own, and prune it. */
-static int write_mark(const struct pod_api *a, const struct mark *m, struct errmsg *em)
+static int write_mark(const struct pod_api *a, const struct mark *m, struct health_pod_mark next,
+                      struct errmsg *em)
 {
     struct buf body = pod__new_buf(a);
     struct json_writer w = json_writer_of(&body, JSON_ESCAPE_PLAIN);
@@ -52,7 +61,7 @@ static int write_mark(const struct pod_api *a, const struct mark *m, struct errm
     json_begin_object(&w, NULL);
     json_begin_object(&w, "metadata");
     put_name(&w, a, MARK);
-    if (m->exists) json_put_text(&w, "resourceVersion", m->version);
+    if (m->stored.exists) json_put_text(&w, "resourceVersion", m->version);
     json_begin_array(&w, "ownerReferences");
     json_begin_object(&w, NULL);
     json_put_str(&w, "apiVersion", "v1");
@@ -63,35 +72,48 @@ static int write_mark(const struct pod_api *a, const struct mark *m, struct errm
     json_end_array(&w);
     json_end_object(&w);
     json_begin_object(&w, "data");
-    json_put_uint_quoted(&w, "mark", m->number);
+    json_put_uint_quoted(&w, "mark", next.number);
+    json_put_uint_quoted(&w, "current", next.current);
     json_end_object(&w);
     json_end_object(&w);
     if (w.rc < 0) return w.rc;
-    rc = pod__request(a, m->exists ? "PUT" : "POST", MARK, buf_bytes(&body), &json, em);
+    rc = pod__request(a, m->stored.exists ? "PUT" : "POST", MARK, buf_bytes(&body), &json, em);
     if (rc < 0) return rc;
-    LOG(a->s->log, LOG_INFO, "wrote the mark", LOGF_UINT("number", m->number));
-    return DONE;
+    LOG(a->s->log, LOG_INFO, "wrote the mark", LOGF_UINT("number", next.number),
+        LOGF_UINT("current", next.current));
+    return 0;
 }
 
-/* A new mark, or one that uses a consent up, would keep the cluster from bootstrapping, and so
- * waits until it serves. A restore is recorded at once, for the pods outside the StatefulSet. */
+/* A status that is older than the StatefulSet's last change counts no pod. */
+static int read_release(const struct pod_api *a, struct health_pod_release *r, struct errmsg *em)
+{
+    struct bytes json;
+    *r = (struct health_pod_release){.pods = 0};
+    int rc = pod__read_setting(a->s->pod_dir, "restore", &r->wanted, em);
+    if (rc >= 0) rc = pod__read_setting(a->s->pod_dir, "new-cluster", &r->consent, em);
+    if (rc >= 0) rc = pod__read_setting(a->s->pod_dir, "members", &r->members, em);
+    if (rc >= 0) rc = pod__request(a, "GET", POD_STATEFULSET, BYTES_EMPTY, &json, em);
+    if (rc != POD_FOUND) return rc;
+    if (count_at(json, "metadata", "generation") != count_at(json, "status", "observedGeneration"))
+        return 0;
+    r->pods = count_at(json, "status", "replicas");
+    r->ready = count_at(json, "status", "readyReplicas");
+    return 0;
+}
+
 static int update(const struct pod_api *a, struct errmsg *em)
 {
     struct mark m;
-    struct bytes json;
-    uint64_t wanted = 0, consent = 0;
-    int rc = pod__read_setting(a->s->pod_dir, "restore", &wanted, em);
-    if (rc >= 0) rc = pod__read_setting(a->s->pod_dir, "new-cluster", &consent, em);
-    if (rc >= 0) rc = read_mark(a, &m, em);
+    struct health_pod_release r;
+    int rc = read_mark(a, &m, em);
+    if (rc == 0) rc = read_release(a, &r, em);
     if (rc < 0) return rc;
-    if (!m.exists || consent > m.number) {
-        rc = pod__request(a, "GET", POD_STATEFULSET, BYTES_EMPTY, &json, em);
-        if (rc != POD_FOUND || !pod__has_ready_pod(json)) return rc < 0 ? rc : 0;
-    } else if (wanted <= m.number) {
-        return DONE;
-    }
-    m.number = wanted > consent ? wanted : consent;
-    return write_mark(a, &m, em);
+    struct health_pod_mark next = m.stored;
+    const bool is_done = health_pod_update_mark(&next, &r);
+    if (next.exists != m.stored.exists || next.number != m.stored.number ||
+        next.current != m.stored.current)
+        rc = write_mark(a, &m, next, em);
+    return rc == 0 && is_done ? DONE : rc;
 }
 
 /* Each round reads the account's token again, which expires. */
@@ -106,7 +128,7 @@ int pod__mark(const struct pod_setup *s, struct errmsg *em)
         pod__api_close(&a);
         arena_deinit(&arena);
         if (rc != 0) return rc < 0 ? rc : 0;
-        if (first) LOG(s->log, LOG_INFO, "waiting for a ready member, to write the mark");
+        if (first) LOG(s->log, LOG_INFO, "waiting for ready members, to write the mark");
         thread_pause(POD_PAUSE_NS);
     }
 }

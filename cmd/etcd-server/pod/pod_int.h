@@ -164,10 +164,7 @@ struct buf pod__new_buf(const struct pod_api *a);
 int pod__request(const struct pod_api *a, const char *method, struct pod_object o,
                  struct bytes body, struct bytes *out, struct errmsg *em);
 
-/* Returns whether the StatefulSet, given as JSON, has a pod that is ready. */
-bool pod__has_ready_pod(struct bytes statefulset);
-
-/* Returns 0 once the mark (health/pod.h) is up to date, which may need a ready pod.
+/* Returns 0 once the mark (health/pod.h) is up to date, which may need ready pods.
  * Errors: E_INVAL the mark or a setting is not a number; as pod__api_open(), pod__request(). */
 int pod__mark(const struct pod_setup *s, struct errmsg *em);
 

@@ -69,8 +69,8 @@ static void send_report(const struct caller *c)
     mutex_unlock(&c->l->mutex);
     (void)snprintf(text, sizeof text,
                    "{\"data\":%d,\"number\":%" PRIu64 ",\"attempt\":%" PRIu64 ",\"for\":%" PRIu64
-                   ",\"auth\":%d,\"runs\":%d,\"name\":\"%s\"}",
-                   r.has_data, r.number, r.attempt_id, r.attempt_number, r.has_auth, r.runs,
+                   ",\"auth\":%d,\"held\":%d,\"name\":\"%s\"}",
+                   r.has_data, r.number, r.attempt_id, r.attempt_number, r.has_auth, !r.runs,
                    c->l->opts.name);
     (void)net_send(c->conn, bytes_str(text)); /* on an error, closed() follows */
 }
@@ -180,7 +180,7 @@ struct health_pod_report pod__ask(const char *name, const char *url, struct tls_
                      read_field(json, "for", &r.attempt_number);
         r.has_data = is_set(json, "data");
         r.has_auth = is_set(json, "auth");
-        r.runs = is_set(json, "runs");
+        r.runs = !is_set(json, "held");
         if (!r.answered) errmsg_set(why, "%s: the response is not that of %s", url, name);
     }
     buf_deinit(&response);

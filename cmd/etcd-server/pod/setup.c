@@ -158,7 +158,8 @@ static int end_stuck_roll(const struct pod_api *a, struct errmsg *em)
         errmsg_set(em, "the StatefulSet %s has no current status yet; try again", a->s->name);
         return E_AGAIN;
     }
-    if (pod__has_ready_pod(json)) return 0;
+    const struct bytes ready = POD_JSON_AT(json, "status", "readyReplicas");
+    if (ready.len > 0 && !bytes_eq(ready, bytes_str("0"))) return 0;
     for (int64_t n = 0; rc >= 0 && n < a->s->members; n++)
         rc = replace_if_outdated(a, n, revision, em);
     return rc < 0 ? rc : 0;

@@ -1,5 +1,6 @@
 """The Helm chart, statefulset.yaml and the tags in the manual, without a cluster."""
 import functools
+import json
 import os
 import re
 import shutil
@@ -185,6 +186,26 @@ def a_consent_orders_no_restore(_folder: str) -> None:
     expect(len(jobs), 2, "another job uses the consent up")
 
 
+def only_claims_that_no_job_has_seen_are_vouched_for(folder: str) -> None:
+    """A list of claims takes the place of `lookup`."""
+    def first_members(chart: str) -> str | None:
+        (files,) = (each["data"] for each in all_objects("--set=members=1", chart=chart)
+                    if each["kind"] == "ConfigMap")
+        return files.get("first-members")
+
+    expect(first_members(CHART), None, "without a view of the cluster")
+    own = rendered()["StatefulSet"]["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"]
+    for more, expected in (({}, "3"), ({"helm.sh/resource-policy": "keep"}, None)):
+        claims = json.dumps({"items": [{"metadata": {"annotations": own | more}}]})
+        chart = shutil.copytree(CHART, f"{folder}/{expected}")
+        for name in ("_helpers.tpl", "statefulset.yaml"):
+            with open(f"{chart}/templates/{name}", "w") as file:
+                file.write(read(f"{CHART}/templates/{name}").replace(
+                    'lookup "v1" "PersistentVolumeClaim" .Release.Namespace ""',
+                    f"fromJson `{claims}`"))
+        expect(first_members(chart), expected)
+
+
 def values_reach_the_pods(_folder: str) -> None:
     for pod in pods_of(all_objects(EVERYTHING, "--set=securityContext.omitIDs=true")):
         expect({"runAsUser", "runAsGroup", "fsGroup"} & set(pod["spec"]["securityContext"]), set())
@@ -272,6 +293,8 @@ def add(tap):
     tap.case("the manual and the manifests have this release's tag", the_tags_are_the_releases)
     tap.case("chart: its package lints and renders", the_package_lints_and_renders)
     tap.case("chart: it needs no symbolic link", the_chart_needs_no_link)
+    tap.case("chart: it vouches only for claims that no job has seen",
+             only_claims_that_no_job_has_seen_are_vouched_for)
     tap.case("chart: its Service lists the pods' ports", the_service_lists_the_pods_ports)
     tap.case("chart: wrong values are refused", wrong_values_are_refused)
     tap.case("chart: every object suits a reconciler", every_object_suits_a_reconciler)

@@ -24,8 +24,8 @@ static void three(size_t own, struct health_pod_report a, struct health_pod_repo
 
 static void mark(uint64_t number)
 {
-    f.has_mark = true;
-    f.mark = number;
+    f.mark.exists = true;
+    f.mark.number = number;
 }
 
 static void attempt(size_t pod, uint64_t id, uint64_t number)
@@ -53,7 +53,7 @@ static void a_new_cluster_needs_every_pod_and_no_trace_of_an_old_one(void **stat
     expect_wait(ALL_LOST);
     f.count = 1;
     expect_wait(ALL_LOST);
-    f.wanted = f.mark = 1;
+    f.wanted = f.mark.number = 1;
     expect_wait(NO_SOURCE);
 }
 
@@ -123,12 +123,13 @@ static void without_the_first_pod_a_start_needs_a_witness(void **state)
 {
     three(1, SILENT, HELD(1), HELD(1));
     expect_wait(NO_WITNESS);
-    mark(2);
-    expect_wait(NO_WITNESS);
     mark(1);
-    expect_action(START);
-    f.wanted = 2;
+    f.mark.current = 1;
     expect_wait(NO_WITNESS);
+    f.mark.current = 3;
+    f.wanted = f.mark.number = 2;
+    expect_action(START);
+    f.mark.current = 1;
     f.reports[2] = RUNS(1);
     expect_action(START);
     three(1, EMPTY(0), HELD(1), SILENT);
@@ -142,8 +143,9 @@ static void without_the_first_pod_a_start_needs_a_witness(void **state)
 static void an_empty_pod_does_not_vouch_for_old_data(void **state)
 {
     three(1, SILENT, EMPTY(0), HELD(1));
-    mark(2);
+    f.mark.current = 3;
     expect_wait(NO_WITNESS);
+    f.mark.current = 1;
     f.reports[1].runs = true;
     f.own = 2;
     expect_wait(NO_WITNESS);
@@ -183,21 +185,47 @@ static void no_restore_begins_with_an_outdated_list_or_is_repeated(void **state)
     expect_reset(2);
 }
 
-static void a_lone_pod_restores_once_the_mark_has_the_number(void **state)
+static void no_history_begins_while_the_mark_counts_more_pods(void **state)
 {
     three(0, HELD(1), RUNS(1), RUNS(1));
-    mark(1);
+    f.mark.current = 3;
     f.wanted = 2;
     f.source_is_ready = true;
     expect_action(ATTEMPT);
-    f.count = 1;
+    f.mark.current = 5;
     expect_action(START);
     expect_cause(UNMARKED);
-    mark(2);
+    three(0, EMPTY(0), EMPTY(0), EMPTY(0));
+    f.consent = 1;
+    f.mark.current = 5;
+    expect_wait(UNMARKED);
+}
+
+static void without_data_no_lower_number_restores(void **state)
+{
+    three(0, EMPTY(0), EMPTY(0), EMPTY(0));
+    mark(3);
+    f.wanted = 2;
+    f.source_is_ready = true;
+    expect_wait(ALL_LOST);
+    assert_int_equal(health_pod_decide(&f).number, 3);
+    f.wanted = 3;
     expect_action(ATTEMPT);
-    f.has_mark = false;
-    f.mark = 0;
+    f.wanted = 2;
+    f.reports[1] = HELD(1); /* so 3 was canceled */
     expect_action(ATTEMPT);
+}
+
+static void the_mark_counts_pods_once_exactly_these_are_ready(void **state)
+{
+    struct health_pod_release r = {.members = 3, .pods = 5, .ready = 3};
+    struct health_pod_mark m = {.exists = false};
+    assert_false(health_pod_update_mark(&m, &r));
+    assert_true(m.exists);
+    assert_int_equal(m.current, 0);
+    r.pods = 3;
+    assert_true(health_pod_update_mark(&m, &r));
+    assert_int_equal(m.current, 3);
 }
 
 static void only_the_first_pod_or_the_commit_ends_a_promise(void **state)
@@ -247,7 +275,9 @@ int main(void)
         cmocka_unit_test(an_empty_pod_does_not_vouch_for_old_data),
         cmocka_unit_test(the_first_pod_restores_once_all_have_promised),
         cmocka_unit_test(no_restore_begins_with_an_outdated_list_or_is_repeated),
-        cmocka_unit_test(a_lone_pod_restores_once_the_mark_has_the_number),
+        cmocka_unit_test(no_history_begins_while_the_mark_counts_more_pods),
+        cmocka_unit_test(without_data_no_lower_number_restores),
+        cmocka_unit_test(the_mark_counts_pods_once_exactly_these_are_ready),
         cmocka_unit_test(only_the_first_pod_or_the_commit_ends_a_promise),
         cmocka_unit_test(a_member_stops_only_for_a_step_of_its_pod)};
     return cmocka_run_group_tests_name("health/pod", tests, NULL, NULL);

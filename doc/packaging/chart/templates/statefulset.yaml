@@ -8,9 +8,11 @@ volumes. A rollback renders nothing, but the API server refuses to change a clai
 list must stay as it is when the number of members changes.
 */}}
 {{- $first := include "etcd.memberList" (list . (.Values.firstMembers | default .Values.members)) }}
+{{- $neverMarked := include "etcd.seesCluster" . }}
 {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
 {{- if eq (dig "annotations" "etcd-c/owner" "" .metadata) (printf "%s/%s" $.Release.Name $.Chart.Name) }}
 {{- $first = dig "annotations" "etcd-c/initial-cluster" "" .metadata }}
+{{- if dig "annotations" "helm.sh/resource-policy" "" .metadata }}{{ $neverMarked = "" }}{{ end }}
 {{- if not (hasPrefix (include "etcd.memberList" (list $ 1)) $first) }}
 {{- fail (printf "the claim %s belongs to the members %s; keep the values nameOverride, fullnameOverride and clusterDomain" .metadata.name $first) }}
 {{- end }}
@@ -50,6 +52,10 @@ data:
   restore: {{ not (.Values.restore).empty | ternary $number 0 | quote }}
   new-cluster: {{ not (.Values.restore).empty | ternary 0 $number | quote }}
   members: {{ quote .Values.members }}
+  {{- /* No restore leaves these out, until a setup job annotates the claims and writes a mark. */}}
+  {{- if $neverMarked }}
+  first-members: {{ splitList "," $first | len | quote }}
+  {{- end }}
   source: https://{{ $name }}-restore.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:2382
   etcdctl.env: |
     {{- range include "etcd.clientFlags" . | fromYamlArray }}

@@ -22,6 +22,12 @@ def restart(pod: Pod) -> None:
     pod.start()
 
 
+def run_the_job(r: Release, api: Api) -> None:
+    api.set_up(pod_dir=r.settings)
+    for key in ("current", "mark"):
+        r.set(key, api.mark(key))
+
+
 def one_member_grows_and_shrinks(folder: str) -> None:
     with release(folder, size=1, starts=False) as r:
         r.require_password()
@@ -82,9 +88,12 @@ def a_raise_cures_a_rollback(folder: str) -> None:
 def old_data_never_serves(folder: str) -> None:
     """The two pods that miss the restore are a quorum of the old cluster."""
     with release(folder) as r:
+        r.set("first-members", "3")
         r.resize(1)
         restart(r.pods[0])
         r.restore(1)
+        r.await_log("has not recorded the lower number")
+        run_the_job(r, Api(folder, ready=1))
         r.expect("saved", 1)
         r.roll_back()
         r.pods[0].kill()
@@ -125,10 +134,12 @@ def a_restore_waits_for_the_roll(folder: str) -> None:
         r.expect("saved", 1)
 
 
-def a_majority_starts_by_the_mark(folder: str) -> None:
+def a_majority_starts(folder: str, files: dict[str, str]) -> None:
+    """The first pod is down, and a restore is ordered or was canceled."""
     with release(folder) as r:
         r.kill()
-        r.set("mark", "0")
+        for name, text in files.items():
+            r.set(name, text)
         for pod in r.pods[1:]:
             pod.start()
         expect(wait(r.pods[1].value, "a response"), "old")
@@ -136,8 +147,7 @@ def a_majority_starts_by_the_mark(folder: str) -> None:
 
 def a_consent_works_once(folder: str, size: int) -> None:
     def lose_all() -> None:
-        api.set_up(pod_dir=r.settings)
-        r.set("mark", api.mark())
+        run_the_job(r, api)
         for pod in r.pods:
             pod.wipe()
             pod.log_path.write_text("")
@@ -153,10 +163,6 @@ def a_consent_works_once(folder: str, size: int) -> None:
         lose_all()
         r.set("new-cluster", "0")
         r.restore(2)
-        if size == 1:
-            r.await_log("has not raised the mark")
-            api.set_up(pod_dir=r.settings)
-            r.set("mark", api.mark())
         r.expect("saved", 0)
 
 
@@ -172,6 +178,9 @@ def register(tap: Tap) -> None:
     tap.case("pods: data from before a restore never serves", old_data_never_serves)
     tap.long_case("pods: empty pods join a forced survivor", empty_pods_join_a_forced_survivor)
     tap.long_case("pods: a restore waits for the roll", a_restore_waits_for_the_roll)
-    tap.long_case("pods: a majority starts by the mark", a_majority_starts_by_the_mark)
+    for how, files in (("by the mark", {"members": "3", "mark": "1", "current": "3"}),
+                       ("without a mark", {"members": "3", "restore": "1", "first-members": "3"}),
+                       ("if its size is fixed", {"mark": "1", "current": "0"})):
+        tap.long_case(f"pods: a majority starts {how}", a_majority_starts, files)
     tap.case("pods: a consent works once for one member", a_consent_works_once, 1)
     tap.long_case("pods: a consent works once for three members", a_consent_works_once, 3)

@@ -60,7 +60,7 @@ class Api(http.server.HTTPServer):
         if ready is None:
             self.objects[MARK] = {"data": {"mark": "0"}}
         else:
-            self.objects[STATEFULSET]["status"]["readyReplicas"] = ready
+            self.objects[STATEFULSET]["status"] |= {"replicas": ready, "readyReplicas": ready}
         ca = Authority(folder, "api")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(*ca.issue("server", names=["127.0.0.1"])[:2])
@@ -76,8 +76,8 @@ class Api(http.server.HTTPServer):
                 "--name=etcd", "--members=3", "--common-name=member", f"--hosts={hosts}",
                 f"--account-dir={self.folder}", f"--pod-dir={pod_dir or self.folder}"]
 
-    def mark(self) -> str | None:
-        return self.objects.get(MARK, {}).get("data", {}).get("mark")
+    def mark(self, key: str = "mark") -> str | None:
+        return self.objects.get(MARK, {}).get("data", {}).get(key)
 
     def set_up(self, hosts: str = "", status: int = 0, pod_dir: Path | None = None) -> str:
         done = subprocess.run(self.command(hosts, pod_dir), capture_output=True, text=True,
@@ -158,7 +158,7 @@ def the_mark_only_rises(folder: str) -> None:
     for consent, before in (("0", None), ("5", "0")):
         Path(folder, "new-cluster").write_text(consent)
         job = Background(f"{folder}/job.log", *api.command("", None))
-        job.wait_for("waiting for a ready")
+        job.wait_for("waiting for ready")
         expect(api.mark(), before)
         status["readyReplicas"] = 1
         until(lambda job=job: job.child.poll() is not None, "the end of the job")
@@ -174,9 +174,41 @@ def the_mark_only_rises(folder: str) -> None:
     expect_in("has no number", api.set_up(status=1))
 
 
+def the_mark_counts_the_pods(folder: str) -> None:
+    """A higher number waits until all are ready, and a lower one does not."""
+    api = Api(folder, ready=3)
+    status = api.objects[STATEFULSET]["status"]
+    status["readyReplicas"] = 2
+    Path(folder, "members").write_text("3")
+    job = Background(f"{folder}/job.log", *api.command("", None))
+    job.wait_for("waiting for ready")
+    expect(api.mark("current"), "0")
+    status["readyReplicas"] = 3
+    until(lambda: job.child.poll() is not None, "the end of the job")
+    expect((job.child.returncode, api.mark("current")), (0, "3"))
+    status["readyReplicas"] = 0
+    Path(folder, "members").write_text("1")
+    api.set_up()
+    expect(api.mark("current"), "1")
+
+
+def a_job_that_stays_uses_a_later_consent_up(folder: str) -> None:
+    api = Api(folder, ready=3)
+    job = Background(f"{folder}/job.log", *api.command("", None), "--stay")
+    job.wait_for("wrote the mark")
+    Path(folder, "next").write_text("5")
+    Path(folder, "next").rename(f"{folder}/new-cluster")
+    until(lambda: api.mark() == "5", "the consent in the mark")
+    expect(job.child.poll(), None)
+    job.kill()
+
+
 def register(tap: Tap) -> None:
     tap.case("pods: the setup job keeps the claims from being pruned", claims_are_kept_from_pruning)
     tap.case("pods: the setup job makes the certificates once", certificates_are_made_once)
     tap.case("pods: the setup job only raises the mark", the_mark_only_rises)
+    tap.case("pods: the setup job counts the pods in the mark", the_mark_counts_the_pods)
+    tap.long_case("pods: a setup job that stays uses a later consent up",
+                  a_job_that_stays_uses_a_later_consent_up)
     tap.case("pods: the setup job replaces only the pods of a stuck roll",
              only_a_stuck_roll_loses_pods)
