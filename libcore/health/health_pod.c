@@ -13,6 +13,8 @@ static const char *const CAUSES[HEALTH_POD_CAUSES] = {
     [HEALTH_POD_PROMISED] = "the first pod has not finished or abandoned the restore",
     [HEALTH_POD_NO_WITNESS] = "a silent pod may have newer data; start the first pod, or delete "
                               "its claim if that is lost",
+    [HEALTH_POD_OUTDATED] = "the data may predate a restore whose volume is lost; restore a "
+                            "backup, or delete the ConfigMap of the mark to serve this data",
     [HEALTH_POD_INCOMPLETE] = "no pod that answers has data, and a new cluster needs every pod",
     [HEALTH_POD_ALL_LOST] = "no pod has data, but the cluster has served; restore a backup, or "
                             "consent to a new cluster, with a higher number than this line's; see "
@@ -99,19 +101,22 @@ static struct health_pod_step without_data(const struct health_pod_facts *f, con
 
 /* A running pod has had a witness itself. The first pod takes part in every restore, and so do
  * those that the mark counts. They vouch for no other, since they may be held by a promise. */
-static bool has_witness(const struct health_pod_facts *f, const struct census *c)
+static enum health_pod_cause doubt_of_start(const struct health_pod_facts *f,
+                                            const struct census *c)
 {
     const struct health_pod_report *own = &f->reports[f->own];
-    if (c->any_runs) return true;
-    /* This empty volume has seen a restore, whose data may be at a pod that is silent or lost. */
-    if (own->number > c->newest) return false;
-    return c->all_answered || (own->has_data && f->own < larger(f->mark.current, 1));
+    if (c->any_runs || (own->has_data && f->own < larger(f->mark.current, 1)))
+        return HEALTH_POD_NO_CAUSE;
+    /* An empty volume may have seen a restore, whose data is at a pod that is silent or lost. */
+    if (!c->all_answered || own->number > c->newest) return HEALTH_POD_NO_WITNESS;
+    return c->newest < f->mark.number ? HEALTH_POD_OUTDATED : HEALTH_POD_NO_CAUSE;
 }
 
 static struct health_pod_step with_data(const struct health_pod_facts *f, const struct census *c)
 {
     struct health_pod_step step = step_of(HEALTH_POD_START, f->wanted);
-    if (!has_witness(f, c)) return wait_for(HEALTH_POD_NO_WITNESS, c->newest);
+    const enum health_pod_cause doubt = doubt_of_start(f, c);
+    if (doubt != HEALTH_POD_NO_CAUSE) return wait_for(doubt, c->newest);
     if (f->reports[f->own].number != c->newest) return step_of(HEALTH_POD_RESET, c->newest);
     for (const struct health_pod_report *r = f->reports; r < f->reports + f->count; r++)
         step.has_auth |= r->has_data && r->has_auth && r->number == c->newest;

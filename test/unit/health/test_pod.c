@@ -140,6 +140,17 @@ static void without_the_first_pod_a_start_needs_a_witness(void **state)
     expect_action(START);
 }
 
+static void the_mark_remembers_a_restore_whose_volume_is_lost(void **state)
+{
+    three(1, EMPTY(0), HELD(1), HELD(1));
+    mark(1);
+    expect_action(START);
+    mark(2);
+    expect_wait(OUTDATED);
+    f.mark.current = 3;
+    expect_action(START);
+}
+
 static void an_empty_pod_does_not_vouch_for_old_data(void **state)
 {
     three(1, SILENT, EMPTY(0), HELD(1));
@@ -272,6 +283,7 @@ int main(void)
         cmocka_unit_test(a_new_pod_takes_the_number_and_the_login_of_the_data),
         cmocka_unit_test(data_from_before_a_restore_is_set_aside),
         cmocka_unit_test(without_the_first_pod_a_start_needs_a_witness),
+        cmocka_unit_test(the_mark_remembers_a_restore_whose_volume_is_lost),
         cmocka_unit_test(an_empty_pod_does_not_vouch_for_old_data),
         cmocka_unit_test(the_first_pod_restores_once_all_have_promised),
         cmocka_unit_test(no_restore_begins_with_an_outdated_list_or_is_repeated),

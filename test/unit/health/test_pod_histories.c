@@ -1,6 +1,6 @@
 /* Every history of a release, up to a few restores: resizes, cancellations, new installations,
  * lost volumes, and a setup job that is prompt, late or absent. In each state, with any pods
- * silent, no pod may start on data that is older than another volume's.
+ * silent, no pod may start on data that predates a restore.
  *
  * A release has 1, 3 or 5 pods, so pods 1 and 2 share a fate, as do 3 and 4. They are groups. */
 #include <setjmp.h>
@@ -70,15 +70,6 @@ static struct health_pod_facts facts_of(const struct world *w, size_t group, uns
     return f;
 }
 
-static uint8_t latest_age(const struct world *w)
-{
-    uint8_t age = 0;
-    for (const struct volume *v = w->volumes; v < w->volumes + GROUPS; v++) {
-        if (v->has_data && v->age > age) age = v->age;
-    }
-    return age;
-}
-
 /* An empty pod copies the data of a running one. Returns whether the group's members run. */
 static bool start(struct world *w, size_t group, unsigned up, unsigned running)
 {
@@ -88,9 +79,9 @@ static bool start(struct world *w, size_t group, unsigned up, unsigned running)
     if (step.action == HEALTH_POD_RESET) *v = (struct volume){.number = (uint8_t)step.number};
     if (step.action == HEALTH_POD_RELEASE) v->promised = 0;
     if (step.action != HEALTH_POD_START || (!v->has_data && running == 0)) return false;
-    if (!v->has_data) v->age = latest_age(w);
+    if (!v->has_data) v->age = w->restores;
     v->has_data = true;
-    assert_int_equal(v->age, latest_age(w));
+    assert_int_equal(v->age, w->restores);
     return true;
 }
 
