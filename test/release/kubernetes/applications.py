@@ -303,7 +303,7 @@ def consent(members: Members, *blocks: str) -> None:
 
 
 def consent_by_manifest(members: Members) -> None:
-    consent(members, "cd doc/packaging", members.page.block(ALL_LOST, 1))
+    consent(members, members.page.block(ALL_LOST, 1))
 
 
 def consent_by_values(members: Members) -> None:
