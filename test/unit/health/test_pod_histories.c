@@ -127,14 +127,14 @@ static struct world after_a_restore(struct world w)
 
 static void reach_other_values(const struct world *w, void (*then)(struct world))
 {
-    for (uint8_t n = 0; n <= NUMBERS; n++) {
+    for (unsigned n = 0; n <= NUMBERS; n++) {
         struct world next = *w;
-        next.wanted = n;
+        next.wanted = (uint8_t)n;
         then(next);
     }
-    for (uint8_t groups = 1; groups <= GROUPS; groups++) {
+    for (unsigned groups = 1; groups <= GROUPS; groups++) {
         struct world next = *w;
-        next.groups = groups;
+        next.groups = (uint8_t)groups;
         then(next);
     }
 }
@@ -142,8 +142,8 @@ static void reach_other_values(const struct world *w, void (*then)(struct world)
 static void explore(void (*expand)(const struct world *))
 {
     memset(&search, 0, sizeof search);
-    for (uint8_t groups = 1; groups <= GROUPS; groups++) {
-        struct world w = {.groups = groups};
+    for (unsigned groups = 1; groups <= GROUPS; groups++) {
+        struct world w = {.groups = (uint8_t)groups};
         for (size_t group = 0; group < groups; group++)
             w.volumes[group].has_data = true;
         reach(after_the_job(w, pods_of(groups)));
