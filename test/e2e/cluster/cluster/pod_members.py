@@ -1,6 +1,7 @@
 """Changes of the number of pods, and the loss of all their volumes."""
 import json
 
+from cluster import last_release
 from harness import Tap, expect
 from pod_setup import Api
 from pods import Pod, Release, first_response, release, wait
@@ -145,6 +146,21 @@ def a_majority_starts(folder: str, files: dict[str, str]) -> None:
         expect(wait(r.pods[1].value, "a response"), "old")
 
 
+def an_upgrade_needs_no_first_pod(folder: str) -> None:
+    with release(folder, starts=False) as r:
+        r.set("members", "3")
+        for pod in r.pods:
+            pod.command[0] = last_release()
+        r.start()
+        r.put("old")
+        r.expect("old", 0)
+        r.pods[0].kill()
+        r.configure()
+        for pod in r.pods[:0:-1]:
+            restart(pod)
+            expect(wait(pod.value, "a response"), "old")
+
+
 def a_consent_works_once(folder: str, size: int) -> None:
     def lose_all() -> None:
         run_the_job(r, api)
@@ -182,5 +198,6 @@ def register(tap: Tap) -> None:
                        ("without a mark", {"members": "3", "restore": "1", "first-members": "3"}),
                        ("if its size is fixed", {"mark": "1", "current": "0"})):
         tap.long_case(f"pods: a majority starts {how}", a_majority_starts, files)
+    tap.long_case("pods: an upgrade needs no first pod", an_upgrade_needs_no_first_pod)
     tap.case("pods: a consent works once for one member", a_consent_works_once, 1)
     tap.long_case("pods: a consent works once for three members", a_consent_works_once, 3)
