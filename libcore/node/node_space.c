@@ -11,8 +11,11 @@ enum {
 
 #define MARGIN_BYTES        NODE_MIB /* for branch pages, the free list and .snap files */
 #define TOMBSTONE_BYTES_MAX (256 * NODE_MIB)
-/* With less, a member whose disk has no space for a whole segment would turn frugal. */
-#define WAL_ROOM_BYTES_MIN (NODE_FRUGAL_SEGMENT_BYTES + NODE_MIB)
+/* With less, a member whose disk has no space for a whole segment turns frugal. It can then still
+ * make a frugal segment of the unused end of its only one, even after a large request, and so go on
+ * in the space that it has. */
+#define WAL_END_BYTES      (NODE_FRUGAL_SEGMENT_BYTES + NODE_WAL_FLOOR_BYTES + 3 * NODE_MIB / 2)
+#define WAL_ROOM_BYTES_MIN (WAL_END_BYTES + NODE_MIB)
 /* Members with the same data differ by a WAL segment that only some have prepared, and by what is
  * in flight. */
 #define AMPLE_BYTES (80 * NODE_MIB)
@@ -77,8 +80,7 @@ bool node_space_affords_segment(const struct node_space_facts *f, int64_t segmen
 bool node_space_frugal(const struct node_space_facts *f, int64_t segment_bytes, bool was_short)
 {
     int64_t room = node_space_room(f);
-    bool wal_ends = f->wal_room < NODE_FRUGAL_SEGMENT_BYTES &&
-                    !node_space_affords_segment(f, segment_bytes);
+    bool wal_ends = f->wal_room < WAL_END_BYTES && !node_space_affords_segment(f, segment_bytes);
     return room < NODE_PLENTY_BYTES && (was_short || wal_ends || room <= 0);
 }
 

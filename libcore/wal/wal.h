@@ -25,7 +25,7 @@
 /* A segment's preallocated length, as upstream: decimal, not 64 MiB. */
 #define WAL_SEGMENT_BYTES 64000000
 /* The first segment is allocated in steps of this size. */
-#define WAL_STEP_BYTES 8000000
+#define WAL_STEP_BYTES 12000000
 /* Entries that one restart may hold in memory: 10,000 of the largest default request. */
 #define WAL_CONTENTS_BYTES_MAX ((uint64_t)16 * 1024 * 1024 * 1024)
 /* Of entries that are applied already, about this much is kept when the WAL is read. */

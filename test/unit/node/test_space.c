@@ -77,9 +77,9 @@ static void what_does_not_fit_raises_the_alarm_only_without_consent(void **state
 
 static void the_wal_keeps_as_much_ahead_as_the_member_holds(void **state)
 {
-    struct node_space_facts f = one_disk(1000, 7);
+    struct node_space_facts f = one_disk(1000, 9);
     assert_false(node_space_wal_grows(&f, NODE_MIB, true));
-    f.store = 7 * NODE_MIB;
+    f.store = 9 * NODE_MIB;
     assert_true(node_space_wal_grows(&f, NODE_MIB, true));
     f = one_disk(1000, 61);
     assert_true(node_space_wal_grows(&f, SEGMENT, true));
@@ -87,7 +87,8 @@ static void the_wal_keeps_as_much_ahead_as_the_member_holds(void **state)
 
 static void a_write_waits_for_an_allocation_only_if_the_wal_would_soon_end(void **state)
 {
-    struct node_space_facts f = one_disk(1000, 5);
+    struct node_space_facts f = one_disk(1000, 0);
+    f.wal_room = 17 * NODE_MIB / 2;
     assert_false(node_space_wal_grows(&f, SEGMENT, false));
     f.wal_room--;
     assert_true(node_space_wal_grows(&f, 0, false));
@@ -104,7 +105,7 @@ static void each_bound_of_a_full_disk_is_exact(void **state)
     assert_false(node_space_affords_segment(&f, 13 * NODE_MIB + 1));
     f.same_disk = false;
     assert_true(node_space_affords_segment(&f, 21 * NODE_MIB));
-    f.wal_room = NODE_FRUGAL_SEGMENT_BYTES;
+    f.wal_room = 15 * NODE_MIB / 2;
     assert_false(node_space_frugal(&f, SEGMENT, false));
     f.wal_room--;
     assert_true(node_space_frugal(&f, SEGMENT, false));

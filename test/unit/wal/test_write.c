@@ -154,7 +154,7 @@ static void test_first_segment_grows_to_64_million_bytes(void **state)
     struct world *w = *state;
     w->o.segment_bytes = 0;
     create(w);
-    for (uint64_t bytes = 8000000; bytes < 64000000; bytes += 8000000) {
+    for (uint64_t bytes = 12000000; bytes < 64000000; bytes += 12000000) {
         assert_int_equal(size_of(w, SEG0), bytes);
         assert_int_equal(wal_room(w->log), bytes - wal_offset(w->log));
         assert_int_equal(wal_extend(w->log, NULL), 0);

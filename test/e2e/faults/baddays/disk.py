@@ -183,6 +183,23 @@ def a_wal_without_a_spare_segment_makes_room(folder, kind):
         until(lambda: not segment.exists(), "the purge of the long one")
 
 
+def a_young_wal_goes_on_in_the_space_that_it_has(folder):
+    """An old segment goes once the new one has an entry. Each large put waits for that."""
+
+    def is_purged(raw):
+        expect(raw.put("b", "1").code, 0, member.log()[-3000:])
+        return len(glob.glob(f"{wal}/*.wal")) == 1
+
+    with volume(folder, "tmpfs", 160) as wal:
+        member = Member(folder, "--wal-dir", wal).start()
+        member.ctl("put", "a", "1")
+        fill_under(member, wal)
+        with Raw(member.endpoint) as raw:
+            for _ in range(100):
+                expect(raw.put("a", bytes(MB // 4)).code, 0, member.log()[-3000:])
+                until(lambda: is_purged(raw), "a purge")
+
+
 def a_young_member_fits_into_32_mb(folder):
     """The WAL thread tends its space before it takes the next write."""
     member = Member(folder).start()
@@ -193,7 +210,7 @@ def a_young_member_fits_into_32_mb(folder):
     (segment,) = Path(member.data, "member/wal").iterdir()
     with Raw(member.endpoint) as raw:
         expect({raw.put("a", bytes(MB)).code for _ in range(5)}, {0})
-    until(lambda: segment.stat().st_size >= 16000000, "a segment that grows before it is full")
+    until(lambda: segment.stat().st_size >= 24000000, "a segment that grows before it is full")
 
 
 def another_program_fills_the_disk_during_an_import(folder):
@@ -464,6 +481,7 @@ LONG = [
     (writes_fill_the_disk, "tmpfs", 200, 30000, 1),
     *((writes_fill_the_disk, kind, 220, 100000, 16) for kind in ("ext3", "ext4")),
     writes_fill_the_disk_of_the_wal,
+    a_young_wal_goes_on_in_the_space_that_it_has,
     *((another_program_fills_the_disk, "tmpfs", kb) for kb in (0, 64, 1000, 3000, 10000, 30000)),
     *((another_program_fills_the_disk, kind, 0) for kind in ("ext3", "ext4")),
     *((another_program_fills_the_disk, kind, 0) for kind in SMALL_VOLUME_MB),

@@ -173,7 +173,7 @@ END
     run --separate-stderr wal repair "$COPY"
     assert_success
     assert_output --regexp '^truncated 0{16}-0{16}\.wal at [0-9]+, last index [0-9]+; original kept as 0{16}-0{16}\.wal\.broken$'
-    assert_equal "$(stat -c %s "$SEGMENT.broken")" 8000000
+    assert_equal "$(stat -c %s "$SEGMENT.broken")" 12000000
     assert_equal "$(stat -c %s "$SEGMENT")" "$END"
     run wal verify "$COPY"
     assert_success
