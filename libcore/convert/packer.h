@@ -14,8 +14,8 @@ struct convert__packing {
     enum backend_effort effort, retry_effort;
 };
 
-/* Gives `*out`, which borrows `build`, and `alloc` and `parallel` of `o`. `build` has the format of `how`, without
- * compression. Errors: E_NOMEM. */
+/* Gives `*out`, which borrows `build`, and `alloc` and `parallel` of `o`. `build` has the format of
+ * `how`, without compression. Errors: E_NOMEM. */
 int convert__packer_new(const struct convert_opts *o, struct backend_build *build,
                         struct convert__packing how, struct convert__packer **out);
 

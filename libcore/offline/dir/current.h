@@ -25,8 +25,8 @@ int offline_db_open_current(const struct offline_opts *o, const char *path, stru
                             struct errmsg *em);
 
 /* Opens the data directory `root` in the same way, as the source of a restore. Sets
- * `*knows_members` if the rows of members in `*out` can be trusted. If the restore `replays` another
- * WAL, that one decides on the entries that are not known to be committed.
+ * `*knows_members` if the rows of members in `*out` can be trusted. If the restore `replays`
+ * another WAL, that one decides on the entries that are not known to be committed.
  * Errors: also E_NOENT there is no member/wal, unless it `replays`. */
 int offline_db_open_member(const struct offline_opts *o, const char *root, bool replays,
                            struct offline_db **out, bool *knows_members, struct errmsg *em);

@@ -1,7 +1,8 @@
 """Random stories: a member crashes, the tools work on its directory, and the cluster grows.
 
 The model is a server that starts on a copy of the directory. Each command agrees with it or
-refuses. For those that only read, its last entry counts as committed. A search draws STORIES of each kind from SEED.
+refuses. For those that only read, its last entry counts as committed.
+A search draws STORIES of each kind from SEED.
 """
 
 import base64
