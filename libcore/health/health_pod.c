@@ -186,16 +186,17 @@ bool health_pod_stops(struct health_pod_step step)
 /* --- the setup job ---------------------------------------------------------------------------- */
 
 /* A new mark, or one that uses a consent up, would keep the cluster from bootstrapping, and so
- * waits until it serves. A ready pod has had a witness, so no earlier mark is needed. */
+ * waits until it serves. A lower count cannot wait, since the pods do. A ready pod has had a
+ * witness, so no earlier mark is needed. */
 bool health_pod_update_mark(struct health_pod_mark *mark, const struct health_pod_release *r)
 {
-    if (!mark->exists && r->ready == 0) return false;
-    mark->exists = true;
+    mark->exists |= r->ready > 0;
     if (r->members < mark->current) {
         /* The claims that leave have the last number, so a second run of it would look the same. */
         if (mark->number > 0) mark->number++;
         mark->current = r->members;
     }
+    if (!mark->exists) return false;
     if (r->pods == r->members && r->ready == r->members) mark->current = r->members;
     mark->number = larger(mark->number, larger(r->wanted, r->ready > 0 ? r->consent : 0));
     return mark->current == r->members && mark->number >= r->consent;

@@ -34,7 +34,7 @@ struct health_pod_report {
     uint64_t attempt_id, attempt_number;
 };
 
-/* The mark lies outside the volumes. Before it exists, the release may supply `current`. */
+/* The mark lies outside the volumes. It may have `current` before it exists. */
 struct health_pod_mark {
     bool exists;      /* the cluster has served */
     uint64_t number;  /* without data, no lower restore runs, and only a higher consent */

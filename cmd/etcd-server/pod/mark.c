@@ -17,6 +17,7 @@ static const struct pod_object OWNER = {"api", "configmaps", "", "-pod"};
 
 struct mark {
     struct health_pod_mark stored;
+    bool has_object;
     struct bytes version; /* which keeps a slower job from undoing a change */
 };
 
@@ -27,16 +28,19 @@ static uint64_t count_at(struct bytes json, const char *part, const char *key)
     return text_parse_uint(POD_JSON_AT(json, part, key), 10, &count, NULL) == 0 ? count : 0;
 }
 
+/* Without the object, the count is the one by which the pods go. */
 static int read_mark(const struct pod_api *a, struct mark *m, struct errmsg *em)
 {
     struct bytes json;
-    const int rc = pod__request(a, "GET", MARK, BYTES_EMPTY, &json, em);
-    *m = (struct mark){.stored.exists = rc == POD_FOUND};
-    if (!m->stored.exists) return rc;
+    int rc = pod__request(a, "GET", MARK, BYTES_EMPTY, &json, em);
+    *m = (struct mark){.has_object = rc == POD_FOUND};
+    if (rc == 0) rc = pod__read_setting(a->s->pod_dir, "first-members", &m->stored.current, em);
+    if (!m->has_object) return rc < 0 ? rc : 0;
     m->stored.current = count_at(json, "data", "current");
     m->version = POD_JSON_AT(json, "metadata", "resourceVersion");
-    if (text_parse_uint(POD_JSON_AT(json, "data", "mark"), 10, &m->stored.number, NULL) == 0)
-        return 0;
+    const struct bytes number = POD_JSON_AT(json, "data", "mark");
+    m->stored.exists = number.len > 0;
+    if (!m->stored.exists || text_parse_uint(number, 10, &m->stored.number, NULL) == 0) return 0;
     errmsg_set(em, "the ConfigMap %s%s has no number under the key mark", a->s->name, MARK.suffix);
     return E_INVAL;
 }
@@ -61,7 +65,7 @@ static int write_mark(const struct pod_api *a, const struct mark *m, struct heal
     json_begin_object(&w, NULL);
     json_begin_object(&w, "metadata");
     put_name(&w, a, MARK);
-    if (m->stored.exists) json_put_text(&w, "resourceVersion", m->version);
+    if (m->has_object) json_put_text(&w, "resourceVersion", m->version);
     json_begin_array(&w, "ownerReferences");
     json_begin_object(&w, NULL);
     json_put_str(&w, "apiVersion", "v1");
@@ -72,15 +76,16 @@ static int write_mark(const struct pod_api *a, const struct mark *m, struct heal
     json_end_array(&w);
     json_end_object(&w);
     json_begin_object(&w, "data");
-    json_put_uint_quoted(&w, "mark", next.number);
+    if (next.exists) json_put_uint_quoted(&w, "mark", next.number);
     json_put_uint_quoted(&w, "current", next.current);
     json_end_object(&w);
     json_end_object(&w);
     if (w.rc < 0) return w.rc;
-    rc = pod__request(a, m->stored.exists ? "PUT" : "POST", MARK, buf_bytes(&body), &json, em);
+    rc = pod__request(a, m->has_object ? "PUT" : "POST", MARK, buf_bytes(&body), &json, em);
     if (rc < 0) return rc;
-    LOG(a->s->log, LOG_INFO, "wrote the mark", LOGF_UINT("number", next.number),
-        LOGF_UINT("current", next.current));
+    if (next.exists)
+        LOG(a->s->log, LOG_INFO, "wrote the mark", LOGF_UINT("number", next.number),
+            LOGF_UINT("current", next.current));
     return 0;
 }
 

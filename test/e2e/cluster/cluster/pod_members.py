@@ -1,9 +1,10 @@
 """Changes of the number of pods, and the loss of all their volumes."""
 import json
 
+from builds import Background
 from cluster import last_release
 from harness import Tap, expect
-from pod_setup import Api
+from pod_setup import STATEFULSET, Api
 from pods import Pod, Release, first_response, release, wait
 
 ADDS, JOINS = "adding a new member as a learner", "joining the cluster"
@@ -106,6 +107,24 @@ def old_data_never_serves(folder: str) -> None:
         r.expect("saved", 1)
 
 
+def an_installation_is_lowered_before_it_serves(folder: str) -> None:
+    """The pod waits for the job's count, and the job for a ready pod."""
+    with release(folder, size=1, starts=False) as r:
+        r.set("members", "1")
+        r.set("first-members", "3")
+        r.start()
+        r.await_log("has not recorded the lower number")
+        api = Api(folder, ready=0)
+        job = Background(f"{folder}/job.log", *api.command("", r.settings))
+        job.wait_for("waiting for ready")
+        expect((api.mark("current"), api.mark()), ("1", None))
+        r.set("current", "1")
+        r.put("new")
+        api.objects[STATEFULSET]["status"] |= {"replicas": 1, "readyReplicas": 1}
+        wait(lambda: job.child.poll() == 0, "the end of the job")
+        expect((api.mark("current"), api.mark()), ("1", "0"))
+
+
 def empty_pods_join_a_forced_survivor(folder: str) -> None:
     with release(folder) as r:
         r.kill()
@@ -192,6 +211,8 @@ def register(tap: Tap) -> None:
                       a_growth_resumes, size, text, victim)
     tap.long_case("pods: a raise cures a rollback", a_raise_cures_a_rollback)
     tap.case("pods: data from before a restore never serves", old_data_never_serves)
+    tap.long_case("pods: an installation is lowered before it serves",
+                  an_installation_is_lowered_before_it_serves)
     tap.long_case("pods: empty pods join a forced survivor", empty_pods_join_a_forced_survivor)
     tap.long_case("pods: a restore waits for the roll", a_restore_waits_for_the_roll)
     for how, files in (("by the mark", {"members": "3", "mark": "1", "current": "3"}),

@@ -170,7 +170,7 @@ def the_mark_only_rises(folder: str) -> None:
         expect(api.mark(), expected)
     expect(api.objects[MARK]["metadata"]["ownerReferences"],
            [{"apiVersion": "v1", "kind": "ConfigMap", "name": "etcd-pod", "uid": "u"}])
-    api.objects[MARK]["data"] = {}
+    api.objects[MARK]["data"] = {"mark": "x"}
     expect_in("has no number", api.set_up(status=1))
 
 
@@ -192,6 +192,17 @@ def the_mark_counts_the_pods(folder: str) -> None:
     expect(api.mark("current"), "1")
 
 
+def the_mark_begins_with_helms_count(folder: str) -> None:
+    """The first pod is down during the upgrade from a release without a mark."""
+    api = Api(folder, ready=2)
+    for name in ("members", "first-members"):
+        Path(folder, name).write_text("3")
+    job = Background(f"{folder}/job.log", *api.command("", None))
+    until(api.mark, "the mark")
+    expect(api.mark("current"), "3")
+    until(lambda: job.child.poll() == 0, "the end of the job")
+
+
 def a_job_that_stays_uses_a_later_consent_up(folder: str) -> None:
     api = Api(folder, ready=3)
     job = Background(f"{folder}/job.log", *api.command("", None), "--stay")
@@ -208,6 +219,7 @@ def register(tap: Tap) -> None:
     tap.case("pods: the setup job makes the certificates once", certificates_are_made_once)
     tap.case("pods: the setup job only raises the mark", the_mark_only_rises)
     tap.case("pods: the setup job counts the pods in the mark", the_mark_counts_the_pods)
+    tap.case("pods: the setup job begins with Helm's count", the_mark_begins_with_helms_count)
     tap.long_case("pods: a setup job that stays uses a later consent up",
                   a_job_that_stays_uses_a_later_consent_up)
     tap.case("pods: the setup job replaces only the pods of a stuck roll",
