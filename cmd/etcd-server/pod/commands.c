@@ -6,6 +6,7 @@
 #include "../subcommands.h"
 #include "base/err.h"
 #include "os/disk.h"
+#include "os/signal.h"
 #include "os/thread.h"
 #include "pod.h"
 #include "pod_int.h"
@@ -58,6 +59,9 @@ static int set_up(void *arg, struct cli_call *call, struct errmsg *em)
     const char *host = getenv("KUBERNETES_SERVICE_HOST"), *port = getenv("KUBERNETES_SERVICE_PORT");
     struct config_list hosts = {NULL, 0};
     struct wal_path url;
+    /* As process 1, the server exits with 0 at this signal, and an evicted job would be complete. */
+    (void)signal(SIGTERM, SIG_DFL);
+    signals_init();
     if (host == NULL || port == NULL)
         return cli_fail(em, CLI_ERROR, "KUBERNETES_SERVICE_HOST is not set; run this in a pod");
     const bool is_ipv6 = strchr(host, ':') != NULL;

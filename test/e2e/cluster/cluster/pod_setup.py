@@ -2,14 +2,17 @@
 import base64
 import http.server
 import json
+import os
 import shutil
+import signal
 import ssl
 import subprocess
 import threading
 from pathlib import Path
 
 from builds import Background
-from harness import BIN, Tap, expect, expect_in, until
+from harness import BIN, DEADLINE_S, Tap, expect, expect_in, until
+from machine import UNSHARE, child_of, needs_root
 from pki import Authority
 
 SECRETS, PODS = "/api/v1/namespaces/ns/secrets", "/api/v1/namespaces/ns/pods"
@@ -203,6 +206,15 @@ def the_mark_begins_with_helms_count(folder: str) -> None:
     until(lambda: job.child.poll() == 0, "the end of the job")
 
 
+def an_evicted_job_has_not_succeeded(folder: str) -> None:
+    """It is process 1, as in a container. Kubernetes would not repeat a job that exits with 0."""
+    needs_root()
+    job = Background(f"{folder}/job.log", *UNSHARE, *Api(folder, ready=0).command("", None))
+    job.wait_for("waiting for ready")
+    os.kill(child_of(job.child.pid), signal.SIGTERM)
+    expect(job.child.wait(DEADLINE_S), 128 + signal.SIGTERM)
+
+
 def a_job_that_stays_uses_a_later_consent_up(folder: str) -> None:
     api = Api(folder, ready=3)
     job = Background(f"{folder}/job.log", *api.command("", None), "--stay")
@@ -220,6 +232,7 @@ def register(tap: Tap) -> None:
     tap.case("pods: the setup job only raises the mark", the_mark_only_rises)
     tap.case("pods: the setup job counts the pods in the mark", the_mark_counts_the_pods)
     tap.case("pods: the setup job begins with Helm's count", the_mark_begins_with_helms_count)
+    tap.case("pods: an evicted setup job has not succeeded", an_evicted_job_has_not_succeeded)
     tap.long_case("pods: a setup job that stays uses a later consent up",
                   a_job_that_stays_uses_a_later_consent_up)
     tap.case("pods: the setup job replaces only the pods of a stuck roll",
