@@ -59,7 +59,7 @@ static int set_up(void *arg, struct cli_call *call, struct errmsg *em)
     const char *host = getenv("KUBERNETES_SERVICE_HOST"), *port = getenv("KUBERNETES_SERVICE_PORT");
     struct config_list hosts = {NULL, 0};
     struct wal_path url;
-    /* As process 1, the server exits with 0 at this signal, and an evicted job would be complete. */
+    /* As process 1, the server exits with 0 at this signal. An evicted job has not succeeded. */
     (void)signal(SIGTERM, SIG_DFL);
     signals_init();
     if (host == NULL || port == NULL)

@@ -239,6 +239,16 @@ static void the_mark_counts_pods_once_exactly_these_are_ready(void **state)
     assert_int_equal(m.current, 3);
 }
 
+static void the_count_falls_before_the_cluster_serves(void **state)
+{
+    const struct health_pod_release r = {.wanted = 2, .members = 1, .pods = 1};
+    struct health_pod_mark m = {.current = 3};
+    assert_false(health_pod_update_mark(&m, &r));
+    assert_false(m.exists);
+    assert_int_equal(m.current, 1);
+    assert_int_equal(m.number, 0);
+}
+
 static void only_the_first_pod_or_the_commit_ends_a_promise(void **state)
 {
     three(1, HELD(1), HELD(1), RUNS(1));
@@ -290,6 +300,7 @@ int main(void)
         cmocka_unit_test(no_history_begins_while_the_mark_counts_more_pods),
         cmocka_unit_test(without_data_no_lower_number_restores),
         cmocka_unit_test(the_mark_counts_pods_once_exactly_these_are_ready),
+        cmocka_unit_test(the_count_falls_before_the_cluster_serves),
         cmocka_unit_test(only_the_first_pod_or_the_commit_ends_a_promise),
         cmocka_unit_test(a_member_stops_only_for_a_step_of_its_pod)};
     return cmocka_run_group_tests_name("health/pod", tests, NULL, NULL);
