@@ -522,7 +522,8 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
     if (rc == 0 && m->to_upstream && !v->dry_run) rc = offline_dir_cover_hazards(d, em);
     if (rc == 0 && m->target != 0 && !v->dry_run) rc = offline_downgrade(d, m, em);
     offline_dir_unlock(d);
-    return rc < 0 ? rc : change_store(u, v, &o, m->target, em);
+    if (rc == 0) rc = change_store(u, v, &o, m->target, em);
+    return rc == 0 && m->to_upstream && !v->dry_run ? offline_dir_record_commit(d, em) : rc;
 }
 
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)

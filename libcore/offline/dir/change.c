@@ -195,6 +195,19 @@ int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em)
     return close_wal(&c, rc < 0 ? rc : cover_hazards(&c, d->stored, em), em);
 }
 
+int offline_dir_record_commit(struct offline_dir *d, struct errmsg *em)
+{
+    struct changing c = {.d = d};
+    ASSERT(d->in_doubt == 0);
+    if (!starts_as_it_is(d) || d->applied.index <= d->start.contents.hard_state.commit ||
+        offline_db_info(d->store.db)->kind != OFFLINE_LMDB)
+        return 0;
+    int rc = open_wal(&c, d->applied, em);
+    if (rc == 0) rc = wal_save_commit(c.writer.wal, d->applied.index, em);
+    if (rc == 0) rc = wal_sync(c.writer.wal, em);
+    return close_wal(&c, rc, em);
+}
+
 int offline_dir_apply(struct offline_dir *d, struct errmsg *em)
 {
     struct changing c = {.d = d, .members = d->members};

@@ -172,4 +172,9 @@ int offline_dir_change(struct offline_dir *d, const struct offline_change *chang
  * Errors: those of the WAL and of snap_write(). */
 int offline_dir_cover_hazards(struct offline_dir *d, struct errmsg *em);
 
+/* Records in the WAL that `applied` is committed, if the store was ours. A sole voter leaves that
+ * to its next write, and upstream's forced start drops what follows the commit index. Needs no lock
+ * on the store. Errors: those of the WAL. */
+int offline_dir_record_commit(struct offline_dir *d, struct errmsg *em);
+
 #endif

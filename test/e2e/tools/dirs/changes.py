@@ -10,7 +10,17 @@ from disks import copy_tree
 from handover import go_on
 from harness import expect, expect_in, tree, until
 from kit import FLAGS, add_cases, db, exported, is_bbolt, keys, put_after_reading, single, utl
-from tool_runs import overwrite, records, refused, run, segments, without_privilege
+from tool_runs import (
+    last_entry,
+    overwrite,
+    records,
+    refused,
+    reopen_wal,
+    run,
+    segments,
+    set_commit,
+    without_privilege,
+)
 
 OUT_OF_RANGE = 11
 
@@ -186,6 +196,17 @@ def a_directory_is_an_argument_or_a_flag(folder):
     refused(1, "accepts 1 arg", "etcd-utl", "check", member.data, "--data-dir", folder)
 
 
+def migrate_records_what_a_sole_voter_has_committed(folder):
+    """Upstream's --force-new-cluster drops the entries after the commit index."""
+    member = single(folder)
+    member.insist("put", "last", "1")
+    member.kill()
+    last = last_entry(member.data)[0]
+    set_commit(member.data, last - 1)
+    utl("migrate", "--data-dir", member.data, "--to-storage=bbolt")
+    expect(reopen_wal(member.data)[1][3], last)
+
+
 def migrate_sees_a_password_in_the_wal(folder):
     member = single(folder, "--auth-password-hash=argon2id")
     member.ctl("user", "add", "late:secret")
@@ -299,6 +320,7 @@ def add(tap):
         lowering_the_version_applies_the_wal,
         a_downgrade_without_its_snapshot_gets_one,
         a_directory_is_an_argument_or_a_flag,
+        migrate_records_what_a_sole_voter_has_committed,
         migrate_sees_a_password_in_the_wal,
         some_commands_work_without_the_entries,
         a_diverged_member_is_not_handed_over,
