@@ -550,6 +550,40 @@ static void test_a_token_has_one_spelling(void **state)
     assert_int_equal(index, 10);
 }
 
+static void test_a_user_keeps_the_other_roles_in_order(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    assert_int_equal(
+        change(&a, (struct auth_change){AUTH_USER_GRANT_ROLE, .user = S("u"), .role = S("root")}),
+        0);
+    assert_int_equal(
+        change(&a, (struct auth_change){AUTH_USER_REVOKE_ROLE, .user = S("u"), .role = S("r1")}),
+        0);
+    const struct auth_user *u = auth_user_find(a, S("u"));
+    assert_int_equal(u->role_count, 2);
+    assert_true(bytes_eq(u->roles[0], S("r0")) && bytes_eq(u->roles[1], S("root")));
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+static void test_a_token_in_use_does_not_hold_up_the_sweep(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(live_new(&heap, &l), 0);
+    for (int64_t now = 1; now < 200; now++) {
+        assert_int_equal(auth_live_learn_token(l, (uint64_t)now, S("secret"), S("u"), now), 0);
+        assert_int_equal(use(&heap, l, 1, now), 0);
+    }
+    assert_true(heap.live_blocks < 40);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -570,6 +604,8 @@ int main(void)
         cmocka_unit_test(test_tokens_are_wiped_with_their_user_or_with_authentication),
         cmocka_unit_test(test_a_cached_version_is_replaced_once_for_each_publication),
         cmocka_unit_test(test_a_token_has_one_spelling),
+        cmocka_unit_test(test_a_user_keeps_the_other_roles_in_order),
+        cmocka_unit_test(test_a_token_in_use_does_not_hold_up_the_sweep),
     };
     return cmocka_run_group_tests_name("auth", tests, NULL, NULL);
 }

@@ -33,6 +33,13 @@ static void write_story(struct store *s, unsigned story)
     }
 }
 
+static bool asks_for_the_newest_key(const Etcdserverpb__RangeRequest *read)
+{
+    return read->limit == 1 && read->keys_only &&
+           read->sort_target == ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__MOD &&
+           read->sort_order == ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
+}
+
 static int respond(struct store *s, struct follow_quiet *q, const Etcdserverpb__TxnRequest *t)
 {
     Etcdserverpb__RangeResponse ranges[FOLLOW_QUIET_READS_MAX];
@@ -41,10 +48,13 @@ static int respond(struct store *s, struct follow_quiet *q, const Etcdserverpb__
     Mvccpb__KeyValue newest = MVCCPB__KEY_VALUE__INIT;
     Mvccpb__KeyValue *kvs = &newest;
     s->requests++;
+    assert_true(protobuf_c_message_check(&t->base));
     if (t->n_success > s->ops_max) return follow_quiet_narrow(q) ? 0 : E_TOO_MANY_OPS;
     for (size_t i = 0; i < t->n_success; i++) {
         const Etcdserverpb__RangeRequest *read = t->success[i]->request_range;
         assert_in_range(read->revision, 1, q->last);
+        assert_true(read->key.data == q->key.data && read->range_end.data == q->end.data);
+        assert_true(read->count_only || asks_for_the_newest_key(read));
         const int64_t *mods = s->mods[read->revision];
         newest.mod_revision = mods[0] > mods[1] ? mods[0] : mods[1];
         ranges[i] =
@@ -85,7 +95,7 @@ static void a_range_is_quiet_exactly_if_no_change_follows(void **state)
 
 static size_t requests_of(struct store s)
 {
-    struct follow_quiet q = {.last = LONG_LAST};
+    struct follow_quiet q = {.key = bytes_str("a"), .end = bytes_str("c"), .last = LONG_LAST};
     assert_int_equal(decide(&s, &q, 1), 1);
     return s.requests;
 }

@@ -300,8 +300,29 @@ static void test_promotion_may_start_anew(void **state)
 enum { IDS = 64 };
 
 struct times {
-    int64_t ttl[IDS], expiry[IDS], wake[IDS];
+    int64_t interval; /* of checkpoints */
+    int64_t ttl[IDS], remaining[IDS], expiry[IDS], wake[IDS];
+    int64_t checkpoint[IDS]; /* when it is due; 0: never */
+    struct lease_stats stats;
 };
+
+static int64_t times_ttl(const struct times *m, size_t i)
+{
+    return m->remaining[i] > 0 ? m->remaining[i] : m->ttl[i];
+}
+
+static void times_schedule(const struct world *w, struct times *m, size_t i)
+{
+    if (m->interval > 0 && times_ttl(m, i) * S > m->interval)
+        m->checkpoint[i] = w->now_ns + m->interval;
+}
+
+static void times_begin(const struct world *w, struct times *m, size_t i)
+{
+    m->expiry[i] = m->wake[i] = w->now_ns + times_ttl(m, i) * S;
+    m->checkpoint[i] = 0;
+    times_schedule(w, m, i);
+}
 
 static void times_scan(struct world *w, struct times *m)
 {
@@ -318,43 +339,97 @@ static void times_scan(struct world *w, struct times *m)
     }
 }
 
+static void times_checkpoints(struct world *w, struct times *m)
+{
+    struct lease_checkpoint out[IDS];
+    int64_t got[IDS] = {0};
+    for (size_t n = lease_checkpoints_due(w->t, w->now_ns, out, IDS); n-- > 0;) {
+        assert_true(out[n].remaining_s > 0);
+        got[out[n].id - 1] = out[n].remaining_s;
+    }
+    for (size_t i = 0; i < IDS; i++) {
+        const bool due = m->ttl[i] != 0 && m->checkpoint[i] != 0 && m->checkpoint[i] <= w->now_ns;
+        const int64_t left = m->expiry[i] > w->now_ns ? (m->expiry[i] - w->now_ns - 1) / S + 1 : 0;
+        assert_int_equal(got[i], due && left < m->ttl[i] ? left : 0);
+        if (due) m->checkpoint[i] = left * S > m->interval ? w->now_ns + m->interval : 0;
+    }
+}
+
+static void times_renew(struct world *w, struct times *m, size_t i)
+{
+    int64_t got;
+    const int rc = m->ttl[i] == 0                           ? E_LEASE_NOT_FOUND
+                   : m->expiry[i] != m->wake[i]             ? E_AGAIN
+                   : m->interval > 0 && m->remaining[i] > 0 ? E_BUSY
+                                                            : 0;
+    assert_int_equal(lease_renew(w->t, (lease_id)i + 1, w->now_ns, &got), rc);
+    if (rc == 0) m->expiry[i] = m->wake[i] = w->now_ns + m->ttl[i] * S;
+    m->stats.renewed_total += rc == 0;
+}
+
+static void times_promote(struct world *w, struct times *m)
+{
+    lease_demote(w->t);
+    assert_int_equal(lease_checkpoints_due(w->t, INT64_MAX, &(struct lease_checkpoint){0}, 1), 0);
+    promote(w, 0);
+    for (size_t i = 0; i < IDS; i++)
+        times_begin(w, m, i);
+}
+
+static void times_change(struct world *w, struct times *m, size_t i, struct prng *p)
+{
+    const lease_id id = (lease_id)i + 1;
+    const uint64_t step = prng_below(p, 3);
+    if (m->ttl[i] == 0) {
+        m->ttl[i] = 2 + (int64_t)prng_below(p, 20);
+        m->remaining[i] = 0;
+        m->stats.granted_total++;
+        grant(w, id, m->ttl[i]);
+        times_begin(w, m, i);
+    } else if (step == 0) {
+        lease_remove(w->t, id);
+        m->ttl[i] = 0;
+        m->stats.revoked_total++;
+    } else if (step == 1) {
+        m->remaining[i] = (int64_t)(prng_below(p, 2) * prng_below(p, (uint64_t)m->ttl[i]));
+        assert_true(lease_checkpoint(w->t, id, m->remaining[i], w->now_ns));
+        times_schedule(w, m, i);
+    } else {
+        lease_spare(w->t, id, w->now_ns);
+        if (m->expiry[i] == m->wake[i] && m->expiry[i] <= w->now_ns)
+            m->expiry[i] = m->wake[i] = w->now_ns + 1;
+    }
+}
+
+/* Time passes in eighths of a second, so that deadlines are often met exactly. */
 static void times_step(struct world *w, struct times *m, struct prng *p)
 {
-    size_t i = (size_t)prng_below(p, IDS);
-    lease_id id = (lease_id)i + 1;
-    int64_t ttl = 2 + (int64_t)prng_below(p, 20);
-    w->now_ns += (int64_t)prng_below(p, S);
-    switch (prng_below(p, 5)) {
-    case 0:
-        if (m->ttl[i] != 0) break;
-        grant(w, id, ttl);
-        m->ttl[i] = ttl;
-        m->expiry[i] = m->wake[i] = w->now_ns + ttl * S;
-        break;
-    case 1:
-        if (m->ttl[i] != 0) lease_remove(w->t, id);
-        m->ttl[i] = 0;
-        break;
-    case 2: times_scan(w, m); break;
-    default: {
-        int64_t got;
-        int rc = lease_renew(w->t, id, w->now_ns, &got);
-        bool alive = m->ttl[i] != 0 && m->expiry[i] == m->wake[i];
-        assert_int_equal(rc, alive ? 0 : m->ttl[i] == 0 ? E_LEASE_NOT_FOUND : E_AGAIN);
-        if (alive) m->expiry[i] = m->wake[i] = w->now_ns + m->ttl[i] * S;
-        break;
+    const size_t i = (size_t)prng_below(p, IDS);
+    const uint64_t step = prng_below(p, 200);
+    struct lease_stats stats;
+    int64_t next = LEASE_FOREVER;
+    w->now_ns += (int64_t)prng_below(p, 2) * S / 8;
+    if (step == 0) times_promote(w, m);
+    if (step % 8 == 1) times_scan(w, m);
+    if (step % 8 == 2) times_checkpoints(w, m);
+    if (step % 8 == 3) times_renew(w, m, i);
+    if (step % 8 > 3) times_change(w, m, i, p);
+    for (size_t k = 0; k < IDS; k++) {
+        if (m->ttl[k] != 0 && m->wake[k] < next) next = m->wake[k];
     }
-    }
+    assert_int_equal(lease_next_expiry(w->t), next);
+    lease_get_stats(w->t, &stats);
+    assert_memory_equal(&stats, &m->stats, offsetof(struct lease_stats, lease_count));
 }
 
 static void test_random_times_match_a_model(void **state)
 {
-    for (uint64_t seed = 1; seed <= 20; seed++) {
+    for (uint64_t seed = 1; seed <= 6; seed++) {
         struct world w;
-        struct times m = {{0}, {0}, {0}};
+        struct times m = {.interval = seed % 2 == 0 ? 5 * S : 0};
         struct prng p;
         prng_init(&p, seed);
-        world_open(&w, seed % 2 == 0 ? 5 * S : 0);
+        world_open(&w, m.interval);
         promote(&w, 0);
         for (int i = 0; i < 3000; i++) {
             times_step(&w, &m, &p);
@@ -381,6 +456,38 @@ static void test_a_million_leases_fit(void **state)
     world_close(&w);
 }
 
+/* As in upstream, one lease of the third crowd still counts towards the second, which reaches it. */
+static void test_each_crowd_of_leases_is_spread_by_itself(void **state)
+{
+    enum { CROWD = LEASE_SPREAD_PER_SECOND + 10 };
+    static const int64_t TTLS[] = {10, 20, 21, 30};
+    size_t undelayed[4] = {0};
+    int64_t latest[4] = {0};
+    size_t cursor = 0;
+    size_t steps = 0;
+    struct lease_info info;
+    struct world w;
+    world_open(&w, 0);
+    for (lease_id i = 0; i < 4 * CROWD; i++)
+        grant(&w, i + 1, TTLS[i % 4]);
+    lease_promote(w.t, 0, w.now_ns);
+    while (!lease_promote_step(w.t, CROWD))
+        steps++;
+    assert_int_equal(steps, 16); /* four passes over four crowds */
+    while (lease_next(w.t, &cursor, &info)) {
+        const size_t crowd = (size_t)(info.id - 1) % 4;
+        const int64_t left_ns = info.expiry_ns - w.now_ns;
+        undelayed[crowd] += left_ns == TTLS[crowd] * S;
+        if (left_ns > latest[crowd]) latest[crowd] = left_ns;
+    }
+    for (size_t crowd = 0; crowd < 4; crowd++) {
+        const int64_t spread_ns = (CROWD - (crowd == 2)) * S / LEASE_SPREAD_PER_SECOND;
+        assert_int_equal(undelayed[crowd], LEASE_SPREAD_PER_SECOND);
+        assert_int_equal(latest[crowd], TTLS[crowd] * S + spread_ns);
+    }
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -398,6 +505,7 @@ int main(void)
         cmocka_unit_test(test_promotion_may_start_anew),
         cmocka_unit_test(test_random_times_match_a_model),
         cmocka_unit_test(test_a_million_leases_fit),
+        cmocka_unit_test(test_each_crowd_of_leases_is_spread_by_itself),
     };
     return cmocka_run_group_tests_name("lease: expiry", tests, NULL, NULL);
 }

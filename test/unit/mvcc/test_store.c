@@ -583,6 +583,35 @@ static void history_joins_backend_and_runs(void **state)
     kit_retire(k);
 }
 
+/* Returns how often the puts of one transaction take the index lock. */
+static size_t holds_of_puts(struct kit *k, size_t count, size_t value_bytes)
+{
+    static const uint8_t value[8192];
+    mvcc_entry_begin(k->m);
+    const size_t before = k->checked.holds;
+    mvcc_puts_begin(k->m);
+    for (size_t i = 0; i < count; i++) {
+        const uint8_t key = (uint8_t)(i % 20);
+        assert_int_equal(
+            mvcc_write_put(k->m, bytes_of(&key, 1), bytes_of(value, value_bytes), 0, NULL), 0);
+        assert_false(mvcc_write_rests(k->m));
+    }
+    mvcc_puts_end(k->m);
+    checked_lock_expect_free(&k->checked);
+    assert_true(mvcc_write_rests(k->m));
+    const size_t holds = k->checked.holds - before;
+    kit_seal(k);
+    return holds;
+}
+
+static void only_short_puts_share_a_hold_of_the_index_lock(void **state)
+{
+    assert_int_equal(holds_of_puts(*state, 32, 1), 1);
+    assert_int_equal(holds_of_puts(*state, 33, 1), 2);
+    assert_int_equal(holds_of_puts(*state, 3, 8191), 1);
+    assert_int_equal(holds_of_puts(*state, 3, 8192), 3);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -612,6 +641,7 @@ int main(void)
         T(a_row_is_read_again_before_the_store_is_called_damaged),
         T(many_views_pin_at_once),
         T(history_joins_backend_and_runs),
+        T(only_short_puts_share_a_hold_of_the_index_lock),
     };
     return cmocka_run_group_tests_name("mvcc store", tests, NULL, NULL);
 }

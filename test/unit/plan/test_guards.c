@@ -1,4 +1,6 @@
 /* Each guard stops its mistake in exactly the commands that the table gives it. */
+#include <ctype.h>
+
 #include "kit.h"
 
 static struct test_heap heap;
@@ -177,6 +179,80 @@ static void only_a_held_source_is_refused_for_being_empty_without_deletions(void
     }
 }
 
+static bool is_left_out(const char *own_lock, bool compares, const char *key, int64_t lease)
+{
+    const struct pb_kv kv = kv_of(key, "", 2, lease);
+    struct plan_rules r = rules_of(PLAN_IMPORT, "d/");
+    enum plan_refusal refusal = PLAN_ACCEPTED;
+    struct plan p;
+    r.own_lock = bytes_str(own_lock);
+    r.compares = compares;
+    plan_init(&p, &r, &heap.alloc, 1);
+    const bool left_out = plan_admit(&p, &kv, BYTES_EMPTY, &refusal) == PLAN_LEFT_OUT;
+    assert_int_equal(decide(&p, NULL, &kv), left_out ? PLAN_DO_NOTHING : PLAN_DO_PUT);
+    plan_deinit(&p);
+    return left_out;
+}
+
+static void the_own_lock_consists_of_its_holder_and_its_waiters(void **state)
+{
+    assert_true(is_left_out("d/lock/a1", true, "d/lock/a1", 0));
+    assert_true(is_left_out("d/lock/a1", true, "d/lock/b2", 0xb2));
+    assert_true(is_left_out("/a1", true, "/b2", 0xb2));
+    assert_false(is_left_out("d/lock/a1", true, "d/lock/b2", 0xb3));
+    assert_false(is_left_out("d/lock/a1", true, "d/lock/0", 0));
+    assert_false(is_left_out("d/lock/a1", true, "d/look/b2", 0xb2));
+    assert_false(is_left_out("d/lock/a1", true, "d/", 0xb2));
+    assert_false(is_left_out("d/lock/a1", false, "d/lock/a1", 0xa1));
+    assert_false(is_left_out("a1", true, "b2", 0xb2));
+    assert_false(is_left_out("", true, "b2", 0xb2));
+}
+
+static void a_name_ends_in_a_letter_or_a_digit(void **state)
+{
+    for (unsigned c = 0; c <= UINT8_MAX; c++) {
+        const uint8_t byte = (uint8_t)c;
+        assert_int_equal(plan_ends_in_name(bytes_of(&byte, 1)), c > 127 || isalnum((int)c) != 0);
+    }
+}
+
+static void only_a_plan_that_has_written_nothing_stops_at_an_empty_key_or_a_conflict(void **state)
+{
+    const struct pb_kv empty = kv_of("", "v", 2, 0);
+    const struct pb_kv shortest = kv_of("k", "v", 2, 0);
+    for (int way = 0; way < 3; way++) {
+        struct plan_rules r = rules_of(PLAN_PUT, "");
+        enum plan_refusal refusal = PLAN_ACCEPTED;
+        struct plan p;
+        r.holds = r.atomic = way == 1;
+        r.dry_run = way == 2;
+        plan_init(&p, &r, &heap.alloc, 1);
+        assert_int_equal(plan_admit(&p, &shortest, BYTES_EMPTY, &refusal), PLAN_ADMITTED);
+        (void)plan_admit(&p, &empty, BYTES_EMPTY, &refusal);
+        assert_int_equal(refusal, way > 0 ? PLAN_KEY_IS_EMPTY : PLAN_ACCEPTED);
+        assert_int_equal(plan_check_conflicts(&p, 0), PLAN_ACCEPTED);
+        assert_int_equal(plan_check_conflicts(&p, 1), way > 0 ? PLAN_HAS_CONFLICTS : PLAN_ACCEPTED);
+    }
+}
+
+static void some_warnings_give_way_to_other_results(void **state)
+{
+    const struct plan_rules r = rules_of(PLAN_PUT, "");
+    for (enum plan_note_kind kind = 0; (int)kind < PLAN_NOTE_KINDS; kind++) {
+        const bool is_error = kind == PLAN_NOTE_UNKNOWN_LEASE || kind == PLAN_NOTE_SIBLING;
+        struct plan p;
+        plan_init(&p, &r, &heap.alloc, 1);
+        plan_note(&p, kind, bytes_str("k"));
+        assert_true(bytes_eq(plan_note_key(&p.notes[kind]), bytes_str("k")));
+        assert_int_equal(plan_warns_of(&p, kind), !is_error);
+        p.spares_all = true;
+        assert_int_equal(plan_warns_of(&p, kind), !is_error && kind != PLAN_NOTE_LEASED);
+        p.spares_all = false;
+        plan_note(&p, PLAN_NOTE_UNKNOWN_LEASE, bytes_str("k"));
+        assert_int_equal(plan_warns_of(&p, kind), !is_error && kind != PLAN_NOTE_REVIVED);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -186,7 +262,11 @@ int main(void)
         cmocka_unit_test(a_limit_holds_also_for_a_complete_source),
         cmocka_unit_test(a_limit_is_a_number_or_a_whole_percentage),
         cmocka_unit_test(only_a_prefix_that_ends_in_a_name_has_siblings),
-        cmocka_unit_test(only_a_held_source_is_refused_for_being_empty_without_deletions)};
+        cmocka_unit_test(only_a_held_source_is_refused_for_being_empty_without_deletions),
+        cmocka_unit_test(the_own_lock_consists_of_its_holder_and_its_waiters),
+        cmocka_unit_test(a_name_ends_in_a_letter_or_a_digit),
+        cmocka_unit_test(only_a_plan_that_has_written_nothing_stops_at_an_empty_key_or_a_conflict),
+        cmocka_unit_test(some_warnings_give_way_to_other_results)};
     test_heap_init(&heap);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -86,6 +86,14 @@ static void each_change_of_a_lease_is_made_and_noted_once(void **state)
         if (s.action != row->action || s.kv.lease != row->lease || warnings_of(&p) != row->warnings)
             fail_msg("row %d: action %d, lease %d, warnings %u", (int)(row - ROWS), (int)s.action,
                      (int)s.kv.lease, warnings_of(&p));
+        assert_int_equal(p.puts, s.action == PLAN_DO_PUT);
+        assert_int_equal(p.deletions, s.action == PLAN_DO_DELETE);
+        assert_int_equal(p.notes[PLAN_NOTE_MOVED].lease_is_stored ||
+                             p.notes[PLAN_NOTE_UNLEASED].lease_is_stored,
+                         (row->warnings & (MOVED | UNLEASED)) != 0 && row->stored > NONE);
+        assert_int_equal(s.answer_count, r.leases == PLAN_LEASES_IF_ALIVE && row->wanted > NONE);
+        if (s.action == PLAN_DO_PUT && row->stored != ABSENT)
+            assert_int_equal(s.kv.mod_revision, row->command == PLAN_ROLLBACK ? 3 : 2);
     }
 }
 
@@ -128,23 +136,29 @@ static Authpb__Permission encode(struct permission p)
                                 .range_end = pb_binary(end)};
 }
 
-/* Renames p/lock to d/lock. Root exists, and the user "app" has a role for each permission. */
+/* Renames p/lock to d/lock. Root exists, and the user "app" has a role for each permission,
+ * or one for both. */
 static enum plan_admission rename_with(const struct permission given[2], enum plan_leases leases)
 {
     static const char APP[] = "app";
     Authpb__Permission copies[2] = {encode(given[0]), encode(given[1])};
     Authpb__Permission *lists[2] = {&copies[0], &copies[1]};
-    const Etcdserverpb__AuthRoleGetResponse roles[2] = {{.n_perm = 1, .perm = &lists[0]},
-                                                        {.n_perm = 1, .perm = &lists[1]}};
-    const struct plan_grant grants[] = {{"root", NULL}, {APP, &roles[0]}, {APP, &roles[1]}};
+    const Etcdserverpb__AuthRoleGetResponse roles[] = {{.n_perm = 1, .perm = &lists[0]},
+                                                       {.n_perm = 1, .perm = &lists[1]},
+                                                       {.n_perm = 2, .perm = lists}};
+    const struct plan_grant apart[] = {{"root", NULL}, {APP, &roles[0]}, {APP, &roles[1]}};
+    const struct plan_grant joined[] = {{APP, &roles[2]}, {"root", NULL}};
     const struct pb_kv kv = kv_of("d/lock", "", 2, A);
     struct plan_rules r = rules_of(PLAN_IMPORT, "d/");
     enum plan_refusal refusal = PLAN_ACCEPTED;
     struct plan p;
     r.leases = leases;
     plan_init(&p, &r, &heap.alloc, 1);
-    plan_set_grants(&p, grants, COUNT(grants));
+    struct plan other = p;
+    plan_set_grants(&p, apart, COUNT(apart));
+    plan_set_grants(&other, joined, COUNT(joined));
     const enum plan_admission admission = plan_admit(&p, &kv, bytes_str("p/lock"), &refusal);
+    assert_int_equal(plan_admit(&other, &kv, bytes_str("p/lock"), &refusal), admission);
     if (admission == PLAN_NOT_ADMITTED) assert_string_equal(p.victim, APP);
     assert_int_equal(refusal, admission == PLAN_ADMITTED ? PLAN_ACCEPTED : PLAN_LEASE_WOULD_END);
     return admission;
@@ -160,6 +174,7 @@ static void a_rename_is_refused_if_a_holder_may_not_write_the_new_name(void **st
                    {{{WRITE, "e", ""}, {WRITE, "d/", NULL}}, true},
                    {{{READWRITE, "p/lock", NULL}, {WRITE, "c", ""}}, false},
                    {{{WRITE, "p/", "p0"}, {WRITE, "d/lock", NULL}}, false},
+                   {{{READ, "d/", "d0"}, {WRITE, "p/", "p0"}}, true},
                    {{{READ, "p/", "p0"}, {WRITE, "x", NULL}}, false}};
     for (size_t i = 0; i < COUNT(RENAMES); i++) {
         assert_int_equal(rename_with(RENAMES[i].permissions, PLAN_LEASES_COPIED),
