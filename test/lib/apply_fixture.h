@@ -135,6 +135,7 @@ struct world {
     uint64_t consistent;
     const struct log *log;
     struct auth_live *auth_live;
+    struct apply_row_gate gate;
     char *user; /* that the next requests name, with the present auth revision; NULL: none */
 };
 
@@ -198,6 +199,7 @@ static inline int world_start(struct world *w)
                              .waits_arg = w,
                              .log = w->log,
                              .auth_live = w->auth_live,
+                             .gate = w->gate,
                              .alloc = &w->heap.alloc};
     struct apply_start start = {.consistent_index = w->consistent,
                                 .consistent_term = w->consistent == 0 ? 0 : 1,

@@ -303,6 +303,62 @@ static void test_a_suspended_result_names_its_oldest_revision(void **state)
         assert_true(w.out.result->ops[i].view->suspended);
 }
 
+static void test_no_walk_of_a_deep_transaction_keeps_memory(void **state)
+{
+    txn_request *t = TXN(delete_op("b", "0", false), put_op("c", "", VALUE));
+    const size_t before = w.heap.live_bytes;
+    const struct alloc *alloc = &w.heap.alloc;
+    struct apply_probe p = {w.m, alloc, .rows_left = 99, .bytes_left = 999};
+    struct apply_deletion deletion;
+    struct buf out;
+    uint64_t cost = 0;
+    for (int depth = 0; depth < 40; depth++)
+        t = TXN(op_txn(&w.a, t));
+    buf_init(&out, alloc, 4096);
+    assert_int_equal(apply_check_txn(t, 999, alloc), E_DUPLICATE_KEY);
+    assert_int_equal(apply_txn_settle(t, alloc), 0);
+    assert_int_equal(apply_txn_kept_leases(t, alloc, &out), 0);
+    assert_int_equal(apply_probe(&p, &t->base), 0);
+    assert_int_equal(apply_footprint(w.m, t, 1, alloc, &(struct apply_footprint){0}), 0);
+    assert_int_equal(apply_cost_with_kept_values(w.m, t, alloc, &cost), 0);
+    assert_int_equal(cost, apply_cost_put(1, 2 + 3)); /* the value has a tag and a length */
+    assert_int_equal(apply_deletion_init(&deletion, t, alloc), 0);
+    apply_deletion_deinit(&deletion);
+    buf_deinit(&out);
+    assert_int_equal(w.heap.live_bytes, before);
+}
+
+static void test_every_compare_and_every_op_of_a_transaction_counts(void **state)
+{
+    txn_request *t = txn_new(&w.a);
+    struct buf packed;
+    txn_compare(&w.a, t, compare_new(&w.a, "a", ""));
+    txn_compare(&w.a, t, compare_new(&w.a, "", "longer"));
+    for (int i = 0; i < 2; i++) {
+        txn_success(&w.a, t, op_range(&w.a, range_of(&w.a, "a", "")));
+        txn_failure(&w.a, t, op_range(&w.a, range_of(&w.a, "a", "")));
+        t->success[i]->request_range->serializable = true;
+        t->failure[i]->request_range->serializable = i == 0;
+    }
+    assert_int_equal(apply_check_txn(t, 9, &w.heap.alloc), E_EMPTY_KEY);
+    assert_false(apply_txn_is_serializable(t));
+    t->failure[1]->request_range->serializable = true;
+    assert_true(apply_txn_is_serializable(t));
+    buf_init(&packed, &w.heap.alloc, 4096);
+    assert_int_equal(apply_txn_pack(t, &w.heap.alloc, &packed), 0);
+    assert_int_equal(packed.len, pb_packed_size(&t->base));
+    buf_deinit(&packed);
+}
+
+static void test_no_deletion_costs_more_than_the_bound(void **state)
+{
+    struct apply_deletion_cost all = {0};
+    for (uint64_t i = 0; i < mvcc_live_count(w.m); i++)
+        apply_deletion_add(&all, 1, true);
+    const uint64_t of_keys = 3 * (uint64_t)mvcc_index_bytes(w.m);
+    assert_in_range(apply_deletion_bytes_max(w.m) - of_keys, all.bytes, 2 * all.bytes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -320,6 +376,12 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_a_probe_ends_at_its_limits, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_suspended_result_names_its_oldest_revision, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_no_walk_of_a_deep_transaction_keeps_memory, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_every_compare_and_every_op_of_a_transaction_counts,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_no_deletion_costs_more_than_the_bound, set_up,
                                         tear_down),
     };
     return cmocka_run_group_tests_name("apply: estimates", tests, NULL, NULL);

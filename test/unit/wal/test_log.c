@@ -219,12 +219,66 @@ static void each_failed_allocation_is_an_error(void **state)
     end(&m);
 }
 
+/* Takes records such as "e2:7" (an entry of term 2 at index 7), "s2:7" (a snapshot) and "c2:7" (a
+ * state that commits 7). Expects the bounds, and the terms at the indexes 0 to 9. */
+static void expect_log(raft_index first, const char *records, const char *expected)
+{
+    struct test_heap heap;
+    struct wal_log log;
+    struct wal_step s = {.hole = false};
+    char terms[11] = "";
+    struct errmsg seen;
+    test_heap_init(&heap);
+    wal_log_init(&log, &heap.alloc, first);
+    for (const char *r = records; r < records + strlen(records); r += 5) {
+        const uint8_t term = (uint8_t)(r[1] - '0');
+        const uint8_t index = (uint8_t)(r[3] - '0');
+        const uint8_t entry[] = {0x10, term, 0x18, index};
+        const uint8_t snapshot[] = {0x08, index, 0x10, term};
+        const struct wal_view v = {.type = *r == 'e'   ? WAL_ENTRY
+                                           : *r == 's' ? WAL_SNAPSHOT
+                                                       : WAL_STATE,
+                                   .data = bytes_of(*r == 's' ? snapshot : entry, 4)};
+        assert_int_equal(wal_log_judge(&log, &v, &s, NULL), 0);
+        assert_int_equal(wal_log_apply(&log, &s), 0);
+    }
+    for (raft_index i = 0; i < 10; i++)
+        terms[i] = (char)('0' + wal_log_term(&log, i));
+    raft_index gap = 0;
+    while (wal_step_is_gap(&s, gap) && gap < 10)
+        gap++;
+    errmsg_set(&seen, "%d-%d reach %d, %s, void %d after term %d, gap to %d", (int)log.first,
+               (int)log.last, (int)wal_log_reach(&log), terms, (int)s.void_from,
+               (int)s.remaining_term, (int)gap);
+    assert_string_equal(seen.text, expected);
+    wal_log_deinit(&log);
+}
+
+static void test_each_rule_of_the_log(void **state)
+{
+    expect_log(0, "", "1-0 reach 0, 0000000000, void 0 after term 0, gap to 0");
+    expect_log(4, "e1:4 e2:5", "4-5 reach 5, 0000120000, void 0 after term 0, gap to 0");
+    expect_log(0, "e1:1 e2:2 e2:3 e3:2", "1-2 reach 2, 0130000000, void 2 after term 1, gap to 0");
+    expect_log(0, "e1:1 e1:2 e2:1", "1-1 reach 1, 0200000000, void 1 after term 0, gap to 0");
+    expect_log(4, "e1:4 e2:3", "3-3 reach 3, 0002000000, void 3 after term 0, gap to 0");
+    expect_log(0, "e1:1 e1:5", "5-5 reach 5, 0000010000, void 0 after term 0, gap to 4");
+    expect_log(0, "e1:1 e1:0", "1-1 reach 1, 0100000000, void 0 after term 0, gap to 10");
+    expect_log(0, "e1:1 e1:2 s1:2", "1-2 reach 2, 0110000000, void 0 after term 0, gap to 0");
+    expect_log(0, "s2:1", "1-0 reach 1, 0000000000, void 0 after term 0, gap to 0");
+    expect_log(0, "e1:1 e2:2 s3:2", "1-1 reach 2, 0100000000, void 2 after term 1, gap to 0");
+    expect_log(0, "e1:1 s2:5 c2:4", "1-1 reach 5, 0100000000, void 0 after term 0, gap to 0");
+    expect_log(0, "e1:1 s2:5 c2:5", "6-5 reach 5, 0000020000, void 0 after term 0, gap to 5");
+    expect_log(0, "e1:1 s2:5 e3:6", "6-6 reach 6, 0000023000, void 0 after term 0, gap to 5");
+    expect_log(0, "e1:1 s2:5 e1:2", "1-2 reach 2, 0110000000, void 0 after term 0, gap to 0");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(all_readers_agree_with_the_member),
         cmocka_unit_test(a_reader_keeps_the_entries_before_a_gap),
         cmocka_unit_test(each_failed_allocation_is_an_error),
+        cmocka_unit_test(test_each_rule_of_the_log),
     };
     return cmocka_run_group_tests_name("wal log", tests, NULL, NULL);
 }
