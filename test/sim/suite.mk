@@ -18,7 +18,8 @@ mutants-search_JOBS = $(foreach m,$(call mutant_names,) $(call mutant_names,memb
     mutants-search="MUTANTS=$(m) SETS=$(or $(SETS),10) $(SUITE_ENV) $(mutants_COMMAND)")
 # Random mistakes. test/sim/mutants/typos links the tests itself; AT names its places.
 SEARCH_PARTS += typos
-typos_NEEDS = $(UNIT_C:%.c=$(B)/%.o)
+typos_NEEDS = $(filter $(addsuffix /%,$(addprefix $(B)/test/unit/,$(shell test/sim/mutants/typos --judges))),\
+    $(UNIT_C:%.c=$(B)/%.o))
 typos_COMMAND = COMPILE='$(CC) $(CFLAGS_ALL)' LINK='$(CC) $(if $(shell command -v ld.gold),-fuse-ld=gold)' \
     GOLDEN='$(GOLDEN_UNITS:$(ASAN_B)/%=%)' \
     LIBS='$(TESTLIB_O) $(B)/libcore.a -Wl,--as-needed $(PKG_LIBS) $(TEST_LIBS)' test/sim/mutants/typos $(AT)

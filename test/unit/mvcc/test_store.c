@@ -612,6 +612,45 @@ static void only_short_puts_share_a_hold_of_the_index_lock(void **state)
     assert_int_equal(holds_of_puts(*state, 3, 8192), 3);
 }
 
+static const struct backend *parted;
+
+/* Gives a row in parts, as a backend does that compresses. */
+static int get_part(struct backend_read *r, struct bytes key, size_t offset,
+                    struct backend_part *part)
+{
+    const size_t most = part->glance ? 2 * BACKEND_GLANCE_BYTES : BACKEND_PART_BYTES;
+    struct bytes row = BYTES_EMPTY;
+    assert_int_equal(parted->get(r, TABLE_KEY, key, &row), 0);
+    part->whole_bytes = row.len;
+    part->bytes = bytes_of(row.data + offset, row.len - offset < most ? row.len - offset : most);
+    return 0;
+}
+
+static void a_comparison_reads_only_the_parts_of_a_value_that_it_needs(void **state)
+{
+    static const size_t COMMON[] = {0, 700, 2 * BACKEND_GLANCE_BYTES, BACKEND_PART_BYTES};
+    static char text[2 * BACKEND_PART_BYTES];
+    struct kit *k = *state;
+    struct mvcc_view v;
+    memset(text, 'x', sizeof text - 1);
+    const struct mvcc_row row = kit_put(k, "key", text);
+    kit_commit(k);
+    parted = &k->backend.face;
+    k->backend.face.get_part = get_part;
+    assert_int_equal(mvcc_view_open(k->m, 0, &v), 0);
+    for (size_t i = 0; i < sizeof COMMON / sizeof *COMMON; i++) {
+        const size_t head = 15; /* the fields before the value, and its tag and length */
+        const size_t read = i < 2    ? 2 * BACKEND_GLANCE_BYTES - head
+                            : i == 2 ? BACKEND_PART_BYTES - head
+                                     : sizeof text - 1;
+        struct mvcc_value value = {.like = bytes_of(text, COMMON[i]), .beyond = 1};
+        assert_int_equal(mvcc_view_value(&v, &row, &value, &k->em), 0);
+        assert_int_equal(value.common, COMMON[i]);
+        assert_true(bytes_eq(value.start, bytes_of(text, read)));
+    }
+    mvcc_view_close(&v);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -642,6 +681,7 @@ int main(void)
         T(many_views_pin_at_once),
         T(history_joins_backend_and_runs),
         T(only_short_puts_share_a_hold_of_the_index_lock),
+        T(a_comparison_reads_only_the_parts_of_a_value_that_it_needs),
     };
     return cmocka_run_group_tests_name("mvcc store", tests, NULL, NULL);
 }
