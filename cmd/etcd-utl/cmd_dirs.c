@@ -512,18 +512,20 @@ static int migrate(struct utl *u, const struct utl_dir_values *v, struct offline
     int rc = offline_migration_check(d, m, em);
     if (d->current != NULL && (d->current != d->store.db || d->work == OFFLINE_DIR_INSTALLING))
         o.current = offline_db_source(d->current);
-    if (rc == 0 && m->target != 0 && !v->dry_run) {
+    const bool sets_version = m->target != 0 && !v->dry_run;
+    if (rc == 0 && sets_version) {
         /* Several steps: each has its say before the first one writes. */
         struct convert_dir_opts trial = o;
         trial.dry_run = true;
         rc = change_store(u, v, &trial, m->target, em);
         o.user = NULL;
     }
-    if (rc == 0 && m->to_upstream && !v->dry_run) rc = offline_dir_cover_hazards(d, em);
-    if (rc == 0 && m->target != 0 && !v->dry_run) rc = offline_downgrade(d, m, em);
+    const bool hands_over = m->to_upstream && !v->dry_run;
+    if (rc == 0 && hands_over) rc = offline_dir_cover_hazards(d, em);
+    if (rc == 0 && sets_version) rc = offline_downgrade(d, m, em);
     offline_dir_unlock(d);
     if (rc == 0) rc = change_store(u, v, &o, m->target, em);
-    return rc == 0 && m->to_upstream && !v->dry_run ? offline_dir_record_commit(d, em) : rc;
+    return rc == 0 && hands_over ? offline_dir_record_commit(d, em) : rc;
 }
 
 int utl_migrate(void *arg, struct cli_call *call, struct errmsg *em)
