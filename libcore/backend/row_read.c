@@ -259,8 +259,10 @@ static int finish(struct row_reader *r, struct bytes body, struct row *out, stru
     if (rc == E_CORRUPT) return open_damaged(r, body, ROW_UNREADABLE, em);
     if (rc < 0) return rc;
     out->key = bytes_of(r->key, sizeof r->key);
-    out->value = (struct backend_brief){
-        .bytes = value, .whole_bytes = r->head.value_bytes, .whole_crc = r->head.value_crc};
+    out->value = (struct backend_brief){.bytes = value,
+                                        .whole_bytes = r->head.value_bytes,
+                                        .whole_crc = r->head.value_crc,
+                                        .saved_bytes = r->head.value_bytes - r->head.body_bytes};
     out->sum = row_sum(r->table, out->key, r->head.value_crc);
     return 1;
 }
@@ -332,7 +334,7 @@ static int give_record(struct row *out, struct bytes key, struct bytes value)
     out->key = key;
     out->value.bytes = value;
     out->value.whole_bytes = value.len;
-    out->value.whole_crc = out->sum = 0;
+    out->value.whole_crc = out->value.saved_bytes = out->sum = 0;
     out->value.in_place = true;
     return 1;
 }

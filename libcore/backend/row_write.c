@@ -68,10 +68,12 @@ uint32_t row_sum(enum table t, struct bytes key, uint32_t value_crc)
 
 struct row row_of_body(struct bytes revision, const struct row_head *head, struct bytes body)
 {
-    return (struct row){
-        .key = revision,
-        .value = {.bytes = body, .whole_bytes = head->value_bytes, .whole_crc = head->value_crc},
-        .sum = row_sum(TABLE_KEY, revision, head->value_crc)};
+    return (struct row){.key = revision,
+                        .value = {.bytes = body,
+                                  .whole_bytes = head->value_bytes,
+                                  .whole_crc = head->value_crc,
+                                  .saved_bytes = head->value_bytes - head->body_bytes},
+                        .sum = row_sum(TABLE_KEY, revision, head->value_crc)};
 }
 
 size_t row_leaf_bytes(struct record r)

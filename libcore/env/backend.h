@@ -39,9 +39,10 @@ struct backend_size {
 
 /* A value of TABLE_KEY as far as it can be had without decompression. */
 struct backend_brief {
-    struct bytes bytes; /* the KeyValue; it may lack its field `value` */
-    size_t whole_bytes; /* with that field */
-    uint32_t whole_crc; /* the CRC-32C of those bytes; if `in_place`, it may be 0 for unknown */
+    struct bytes bytes;   /* the KeyValue; it may lack its field `value` */
+    size_t whole_bytes;   /* with that field */
+    uint32_t whole_crc;   /* the CRC-32C of those bytes; if `in_place`, it may be 0 for unknown */
+    uint32_t saved_bytes; /* of those, by compression in the store */
     bool in_place; /* `bytes` lacks nothing, and is valid as long as values of other tables are */
 };
 

@@ -59,7 +59,7 @@ struct mvcc_compact {
     struct mvcc_portion *open;
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
-    size_t passed_bytes; /* of the rows since the last one that goes */
+    size_t passed_bytes; /* of the rows since the last one that goes, as they are stored */
     size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
     uint64_t gone_count;
     uint32_t crc;
@@ -245,7 +245,7 @@ static size_t portion_room(const struct mvcc_compact *c)
 static void count_copies(struct mvcc_compact *c, const struct mvcc_batch_row *row, bool kept)
 {
     ASSERT(c->open != NULL);
-    c->passed_bytes += row->kv_bytes;
+    c->passed_bytes += row->stored_bytes;
     if (kept) return;
     c->copied_bytes += c->passed_bytes < PAGE_BYTES ? c->passed_bytes : PAGE_BYTES;
     if (!row->is_short) {

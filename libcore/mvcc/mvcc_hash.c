@@ -42,6 +42,7 @@ static int batch_keep(struct mvcc_batch *b, struct mvcc_batch_row *row,
     row->copied = row->is_short && !has_crc(v);
     row->kv_at = row->key_at = b->bytes.len;
     row->kv_bytes = v->whole_bytes;
+    row->stored_bytes = v->whole_bytes - v->saved_bytes;
     row->key_bytes = key.len;
     if (row->copied && key.len > 0) row->key_at += (size_t)(key.data - v->bytes.data);
     if (!row->copied) row->kv_crc = has_crc(v) ? v->whole_crc : crc32c(v->bytes);

@@ -212,6 +212,7 @@ struct mvcc_batch_row {
     bool copied;   /* the KeyValue is at `kv_at`; otherwise `kv_crc` stands for it */
     bool is_short; /* and uncompressed */
     uint32_t kv_crc;
+    size_t stored_bytes;
     size_t key_at, key_bytes, kv_at, kv_bytes; /* places in the batch's `bytes` */
 };
 

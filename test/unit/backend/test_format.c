@@ -99,6 +99,9 @@ static void lengths_around_each_limit_come_back(void **state)
             backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_FIELDS, &brief),
             0);
         expect_brief(&brief, kv);
+        if (i % CONTENT_COUNT == TEXT && kv.len > 1000)
+            assert_in_range(brief.saved_bytes, kv.len / 10, kv.len - 1);
+        if (i % CONTENT_COUNT == NOISE) assert_int_equal(brief.saved_bytes, 0);
         expect_completed(&s, r, bytes_of(key, sizeof key), kv);
         assert_int_equal(
             backend_get_brief(&s.face, r, bytes_of(key, sizeof key), BACKEND_NEED_LENGTH, &brief),

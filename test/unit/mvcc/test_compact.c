@@ -435,6 +435,42 @@ static void portions_of_long_rows_are_a_share_of_the_store(void **state)
     }
 }
 
+static struct backend plain;
+static struct backend_brief packed;
+
+static int next_packed(struct backend_cursor *c, struct bytes *k, struct bytes *v)
+{
+    const int rc = plain.next(c, k, v);
+    if (rc < 0) return rc;
+    packed = backend_brief_of(*v);
+    packed.saved_bytes = (uint32_t)v->len - 1024;
+    return 0;
+}
+
+static int seek_packed(struct backend_cursor *c, struct bytes key, struct bytes *k, struct bytes *v)
+{
+    const int rc = plain.seek(c, key, k, v);
+    if (rc == 0) packed = backend_brief_of(*v);
+    return rc;
+}
+
+static void give_packed(struct backend_cursor *c, enum backend_need need,
+                        const struct backend_brief **current)
+{
+    *current = &packed;
+}
+
+/* A row that goes and one that stays take 2 KiB, so 256 fill the least limit. */
+static void compressed_rows_count_as_they_are_stored(void **state)
+{
+    struct kit *k = *state;
+    plain = k->backend.face;
+    k->backend.face.seek = seek_packed;
+    k->backend.face.next = next_packed;
+    k->backend.face.cursor_brief = give_packed;
+    assert_in_range(first_portion_rows(k, 7000), 256 - 32, 256 + 32);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -455,6 +491,7 @@ int main(void)
         T(rows_that_share_pages_go_in_one_portion),
         T(rows_on_pages_of_their_own_make_shorter_portions),
         cmocka_unit_test(portions_of_long_rows_are_a_share_of_the_store),
+        T(compressed_rows_count_as_they_are_stored),
         T(loading_follows_the_rules_of_rebuilding),
         T(a_bumped_store_starts_compacted),
         T(loading_refuses_what_is_no_row),
