@@ -92,6 +92,7 @@ struct rpc_thread {
     void (*on_http_output)(void *arg, struct http1_conn *conn);
     void *http_output_arg;
     struct arena scratch; /* of one message being handled; reset after each */
+    bool reads_ahead;     /* it has a job of send/ahead.h */
     struct {
         struct list places; /* of send/rows.h; the first has not been pulled for longest */
         size_t count, bytes;

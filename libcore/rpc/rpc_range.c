@@ -106,6 +106,7 @@ void rpc__range_free(struct rpc_range *r)
 {
     if (r == NULL) return;
     if (r->begun) close_view(r);
+    rpc__ahead_end(r->emit.ahead);
     rpc__place_deinit(&r->emit.place);
     grpc_pool_put(r->t->pool, r, r->bytes);
 }
@@ -223,6 +224,21 @@ static int make_one_piece(struct rpc_range *r, bool measured)
 
 /* --- pass two: a source -------------------------------------------------------------------------- */
 
+/* A worker helps with the chunks of a stream. */
+static int pull_ready(struct rpc_range *r, struct rpc_frame *f)
+{
+    struct rpc_emit *e = &r->emit;
+    struct rpc_rows rows = rows_of(r);
+    if (r->in_frames && e->ahead == NULL)
+        e->ahead = rpc__ahead_begin(r->t, &r->range, e->place.at, e->kv_bytes / r->range.row_count);
+    rows.ahead = e->ahead;
+    const int rc = rpc__rows_pull(&rows, &e->place, f);
+    if (e->place.at < rows.end) return rc;
+    rpc__ahead_end(e->ahead);
+    e->ahead = NULL;
+    return rc;
+}
+
 /* Copies rows, walking on where none is ready. */
 static int pull_rows(struct rpc_range *r, struct rpc_frame *f)
 {
@@ -231,9 +247,8 @@ static int pull_rows(struct rpc_range *r, struct rpc_frame *f)
     int rc = mvcc_view_resume(&r->view);
     if (rc < 0) return rc;
     while (rc >= 0 && f->len < f->cap && p->at < r->range.row_count) {
-        const struct rpc_rows rows = rows_of(r);
-        if (p->at < rows.end) {
-            rc = rpc__rows_pull(&rows, p, f);
+        if (p->at < mvcc_range_ready(&r->range)) {
+            rc = pull_ready(r, f);
         } else if (steps++ < STEPS_PER_PULL || f->len == 0) {
             rc = mvcc_range_step(&r->range, MVCC_SLICE_KEYS, NULL);
         } else {

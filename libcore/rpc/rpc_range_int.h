@@ -11,10 +11,11 @@ void rpc__open_view(struct rpc_call *c, struct rpc_range *r, void (*go)(struct r
 
 /* How far the bytes of a RangeResponse are. */
 struct rpc_emit {
-    struct rpc_place place; /* of the next row to measure or to send */
-    uint64_t kv_bytes;      /* of all kvs fields */
-    struct mvcc_row last;   /* that was measured */
-    int sort_rc;            /* of the last job that has sorted */
+    struct rpc_place place;  /* of the next row to measure or to send */
+    uint64_t kv_bytes;       /* of all kvs fields */
+    struct mvcc_row last;    /* that was measured */
+    struct rpc_ahead *ahead; /* has some of the rows that are ready; may be NULL */
+    int sort_rc;             /* of the last job that has sorted */
     uint8_t head[RPC_HEADER_BYTES_MAX + 24], tail[32];
     size_t head_len, head_at, tail_len, tail_at;
 };

@@ -267,7 +267,10 @@ static int pull_part(const struct rpc_rows *rows, struct rpc_place *p, struct rp
     if (part->bytes.len == 0) {
         if (rpc__unsent_waits(p) || rpc__fetch_waits(&p->fetch, rows, p->at)) return E_AGAIN;
         if (p->at + 1 < rows->end) __builtin_prefetch(&rpc__row_at(rows, p->at + 1)->mod);
-        int rc = mvcc_view_part(rows->view, rpc__row_at(rows, p->at), p->kv_at, part, NULL);
+        const struct bytes kv = rpc__ahead_row(rows->ahead, p->at);
+        int rc = kv.len > 0
+                     ? backend_part_of(kv, p->kv_at, part)
+                     : mvcc_view_part(rows->view, rpc__row_at(rows, p->at), p->kv_at, part, NULL);
         if (rc < 0) return rc;
     }
     uint8_t prefix[FIELD_BYTES_MAX] UNZEROED;

@@ -21,6 +21,7 @@
 
 #include "base/list.h"
 #include "mvcc/view.h"
+#include "rpc/send/ahead.h"
 #include "rpc/send/fetch.h"
 
 enum {
@@ -34,7 +35,8 @@ struct rpc_rows {
     struct mvcc_view *view;
     const struct mvcc_range *range; /* the source of the rows; NULL: use `array` */
     const struct mvcc_row *array;
-    size_t end; /* only rows below this index may be read */
+    struct rpc_ahead *ahead; /* may have rows for rpc__rows_pull(); may be NULL */
+    size_t end;              /* only rows below this index may be read */
     uint32_t field;
     bool keys_only;
     bool were_read;  /* a sort has read the rows, so measuring cannot find new damage */
