@@ -140,6 +140,46 @@ static void only_whole_ascending_terms_are_decoded(void **state)
     test_heap_check_empty(&heap);
 }
 
+static size_t count_after_decoding(struct node_term first, struct node_term second)
+{
+    struct node_terms t = {.v = {first, second}, .count = 2};
+    struct test_heap own;
+    test_heap_init(&own);
+    struct rcbuf *data = node_terms_encode(&t, &own.alloc);
+    node_terms_decode(rcbuf_bytes(data), &t);
+    rcbuf_unref(data);
+    return t.count;
+}
+
+static void terms_that_contradict_themselves_are_not_decoded(void **state)
+{
+    static const struct node_term BAD[] = {{3, 5, 4, 0, 0, false},
+                                           {3, 5, 6, 7, 0, false},
+                                           {2, 5, 6, 0, 0, false},
+                                           {3, 4, 6, 0, 0, false}};
+    const struct node_term first = {.term = 2, .first = 1, .last = 4};
+    const struct node_term second = {.term = 3, .first = 5, .last = 5, .request = 5};
+    assert_int_equal(count_after_decoding(first, second), 2);
+    assert_int_equal(count_after_decoding((struct node_term){.term = 2, .last = 4}, second), 0);
+    for (size_t i = 0; i < sizeof BAD / sizeof *BAD; i++)
+        assert_int_equal(count_after_decoding(first, BAD[i]), 0);
+}
+
+static void the_newest_terms_are_kept_and_can_be_cut(void **state)
+{
+    struct node_terms t = {.count = 0};
+    for (raft_index i = 2; i < 2 * NODE_TERMS_MAX + 4; i++)
+        node_terms_add(&t, i, i / 2, BYTES_EMPTY);
+    assert_int_equal(t.count, NODE_TERMS_MAX);
+    for (size_t i = 0; i < t.count; i++)
+        assert_true(t.v[i].term == i + 2 && t.v[i].first == 2 * i + 4 && t.v[i].last == 2 * i + 5);
+    for (raft_index from = 9; from >= 4; from--) {
+        node_terms_cut(&t, from);
+        assert_int_equal(t.count, (from - 3) / 2);
+        assert_true(t.count == 0 || t.v[t.count - 1].last == from - 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -150,6 +190,8 @@ int main(void)
         cmocka_unit_test(parts_of_one_log_never_differ),
         cmocka_unit_test(older_terms_restore_a_purged_request),
         cmocka_unit_test(only_whole_ascending_terms_are_decoded),
+        cmocka_unit_test(terms_that_contradict_themselves_are_not_decoded),
+        cmocka_unit_test(the_newest_terms_are_kept_and_can_be_cut),
     };
     return cmocka_run_group_tests_name("node terms", tests, NULL, NULL);
 }

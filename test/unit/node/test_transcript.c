@@ -1,16 +1,16 @@
 /* Three members go through the events of a cluster's life. transcript.txt has each event, and after
  * it, by tick and member, the outputs of both halves, the changes of the status, and the log. */
-#include "cluster.h"
+#include "disks.h"
 #include "log_lines.h"
 
 #define SAY(...)             log_lines_add(&said, __VA_ARGS__)
-#define DO(call, count)      (SAY("> %s\n", #call), (void)(call), pass(count))
+#define DO(call, count)      (SAY("> %s\n", #call), (void)(call), observe(count))
 #define NEW(type, name, ...) (&(type){PB_BASE(name), __VA_ARGS__})
 #define REQUEST(p, ...)                                                                            \
     propose(p, NEW(Etcdserverpb__InternalRaftRequest, etcdserverpb__internal_raft_request,         \
                    __VA_ARGS__))
 
-enum { WORDS_MAX = 48, FIELDS = 16 };
+enum { WORDS_MAX = 48, FIELDS = 18 };
 
 /* What a member has done in the present tick. */
 static struct seen {
@@ -58,6 +58,7 @@ static bool on_raft(struct member_world *w, struct node_raft_output *o)
         note(w, o->u.persist.must_sync ? "sync" : "write",
              o->u.persist.terms != NULL ? "+terms" : "");
     if (o->kind == NODE_RAFT_LOAD) note(w, "load", "");
+    if (o->kind == NODE_RAFT_TRANSFER) note(w, "transfer", "");
     if (o->kind == NODE_RAFT_REPLY) note_reply(w, &o->u.reply);
     if (o->kind == NODE_RAFT_NOTE && NOTES[o->u.note.kind] != NULL)
         note(w, NOTES[o->u.note.kind], o->u.note.early ? "-early" : "");
@@ -93,8 +94,9 @@ static const struct log FILTER = {.emit = on_log, .arg = &said};
 static void note_status(struct member_world *w)
 {
     static const char *const NAMES[FIELDS] = {
-        "term",    "lead",  "vote", "state",  "last",    "commit",  "applied", "leader",
-        "learner", "alone", "sole", "needed", "repeats", "awaited", "stopped", "handed-over"};
+        "term",    "lead",    "vote",    "state",       "last",     "commit",
+        "applied", "leader",  "learner", "alone",       "sole",     "needed",
+        "repeats", "awaited", "stopped", "handed-over", "trickles", "reasons"};
     const struct node_status *s = &w->status;
     const uint64_t now[FIELDS] = {s->term,       s->lead,
                                   s->vote,       (uint64_t)s->state,
@@ -103,7 +105,8 @@ static void note_status(struct member_world *w)
                                   s->learner,    s->reads_alone,
                                   s->sole_voter, s->needed_from,
                                   s->repeats,    s->compaction_awaited,
-                                  s->stopped,    s->handed_over};
+                                  s->stopped,    s->handed_over,
+                                  s->trickles,   health_condition(&s->health).reasons};
     for (size_t i = 0; i < FIELDS; i++) {
         char value[24];
         (void)snprintf(value, sizeof value, "=%" PRIu64, now[i]);
@@ -112,11 +115,24 @@ static void note_status(struct member_world *w)
     }
 }
 
-static void pass(int count)
+static void note_answers(struct member_world *w)
+{
+    for (struct node_lease_question *q; (q = node_apply_answered(w->apply)) != NULL;) {
+        char text[40];
+        (void)snprintf(text, sizeof text, "%s/to-%d/%ds/%zuB",
+                       q->error != 0 ? err_symbol(q->error) : "ok", (int)q->leader,
+                       (int)(q->done > 0 ? q->renewals->ttl_s : q->left_s), q->list.len);
+        note(w, "answer:", text);
+        buf_deinit(&q->list);
+    }
+}
+
+static void observe(int count)
 {
     for (int tick = 0; tick <= count; tick++) {
-        tick == 0 ? settle() : ticks(1);
+        tick == 0 ? settle() : pass(1);
         for (size_t i = 0; i < CLUSTER_SIZE; i++) {
+            note_answers(&peers[i].w);
             note_status(&peers[i].w);
             if (seen[i].words[0].count == 0) continue;
             SAY("%4d %zu:", tick, i + 1);
@@ -128,7 +144,7 @@ static void pass(int count)
     }
 }
 
-static void begin(const char *scene)
+static void scene(const char *name, void (*set)(struct member_world *w))
 {
     struct errmsg em = {""};
     const size_t before = said.len;
@@ -140,14 +156,17 @@ static void begin(const char *scene)
         p->w.raft_log = &FILTER;
         p->w.snapshot_count = 12;
         p->w.catchup_entries = 2;
+        if (set != NULL) set(&p->w);
+        *sight(p) =
+            (struct sight){.disks = {.room = 1024 * NODE_MIB, .ample = true}, .sync_ns = MS};
         assert_int_equal(member_up(&p->w, &em), 0);
     }
-    pass(25);
+    observe(25);
     a = leader();
     b = other(a, 0);
     c = other(a, 1);
     if (before > 0) said.len = before; /* the first scene shows the start */
-    SAY("\n== %s; a is %d\n", scene, (int)a->w.id);
+    SAY("\n== %s; a is %d\n", name, (int)a->w.id);
 }
 
 static void put(struct peer *p, int count)
@@ -194,9 +213,52 @@ static void report_gone(const struct peer *p)
     node_raft_peer_gone(other(p, 1)->w.raft, p->w.id);
 }
 
+static void ask(struct peer *p, enum node_lease_ask what, lease_id id)
+{
+    static struct node_lease_question questions[32];
+    static struct node_renewal renewals[32];
+    static size_t next;
+    struct node_lease_question *q = &questions[next];
+    renewals[next] = (struct node_renewal){.id = id};
+    *q = (struct node_lease_question){.ask = what,
+                                      .renewals = &renewals[next],
+                                      .count = what == NODE_LEASE_RENEW,
+                                      .id = id,
+                                      .keys = true};
+    next = (next + 1) % 32;
+    buf_init(&q->list, &p->w.heap.alloc, 4096);
+    node_apply_ask(p->w.apply, q);
+}
+
+static void ask_all(struct peer *p)
+{
+    ask(p, NODE_LEASE_RENEW, 1);
+    ask(p, NODE_LEASE_LEFT, 1);
+    ask(p, NODE_LEASE_LIST, 0);
+}
+
+static void attach(struct peer *p, const char *key)
+{
+    (void)REQUEST(p, .put = NEW(Etcdserverpb__PutRequest, etcdserverpb__put_request,
+                                .key = pb_binary(bytes_str(key)), .lease = 1));
+}
+
+static void restart(struct peer *p)
+{
+    struct errmsg em = {""};
+    member_crash(&p->w, 0);
+    assert_int_equal(member_up(&p->w, &em), 0);
+}
+
+static void promise(const struct peer *p, bool open)
+{
+    node_raft_promise(other(p, 0)->w.raft, p->w.id, open);
+    node_raft_promise(other(p, 1)->w.raft, p->w.id, open);
+}
+
 static void requests(void)
 {
-    begin("requests");
+    scene("requests", NULL);
     DO(put(a, 1), 3);
     DO(put(b, 3), 3);
     DO(member_read(&b->w, 0), 0);
@@ -216,7 +278,7 @@ static void requests(void)
 
 static void leaders(void)
 {
-    begin("changes of the leader");
+    scene("changes of the leader", NULL);
     DO(grant(a, 1, 4), 1);
     DO(move_leader(a, b), 2);
     DO((c->cut = true, move_leader(b, c)), 80);
@@ -231,7 +293,7 @@ static void leaders(void)
 
 static void members(void)
 {
-    begin("versions, alarms and members");
+    scene("versions, alarms and members", NULL);
     DO(downgrade(a), 45);
     DO((set_alarm(a, 1, b->w.id), set_alarm(a, 1, c->w.id)), 1);
     DO(propose_removal(a, c), 0);
@@ -242,12 +304,76 @@ static void members(void)
     cluster_end();
 }
 
+static void with_checkpoints(struct member_world *w)
+{
+    w->checkpoint_interval_ns = 2000 * MS;
+    w->snapshot_count = 1000;
+}
+
+static void leases(void)
+{
+    scene("leases with checkpoints", with_checkpoints);
+    DO((grant(a, 1, 9), attach(a, "x"), attach(a, "yy")), 0);
+    DO((ask_all(a), ask_all(b), ask(a, NODE_LEASE_RENEW, 2), ask(a, NODE_LEASE_LEFT, 2)), 27);
+    DO(ask_all(a), 1);
+    DO((a->frozen = true, grant(b, 2, 1)), 5);
+    DO((a->frozen = false, ask_all(a)), 2);
+    DO(a->cut = true, 6);
+    DO(ask_all(a), 20);
+    DO(a->cut = false, 2);
+    cluster_end();
+}
+
+static void with_rare_commits(struct member_world *w)
+{
+    w->rare_commit_interval_ns = 500 * MS;
+    w->trickle_commit_interval_ns = 1500 * MS;
+    w->snapshot_count = 1000;
+    w->floor_by_size = true;
+}
+
+static void failures(void)
+{
+    scene("failures, with rare commits", with_rare_commits);
+    for (int i = 0; i < 6; i++)
+        DO(put(a, 1), 4);
+    DO(node_apply_space(b->w.apply, NODE_SPACE_LOW), 1);
+    DO((node_apply_flush(a->w.apply), node_apply_snapshot_soon(c->w.apply, 15)), 1);
+    DO(restart(b), 4);
+    DO((promise(a, true), a->throttled = true, put(b, 2), put(c, 1)), 1);
+    DO((a->cut = true, promise(a, false), report_gone(a)), 20);
+    DO(a->cut = a->throttled = false, 2);
+    DO(node_apply_no_space(c->w.apply), 2);
+    cluster_end();
+}
+
+static void disks(void)
+{
+    scene("disks", NULL);
+    DO((b->disk_stuck = true, sight(b)->sync_ns = 99000 * MS), 0);
+    DO((put(a, 1), put(b, 1), member_maintain(&b->w, node_apply_await_commit)), 22);
+    DO((member_read(&b->w, 0), node_raft_hand_over(a->w.raft)), 3);
+    DO((b->disk_stuck = false, sight(b)->sync_ns = MS), 3);
+    struct peer *second = leader();
+    DO((other(second, 0)->cut = second->throttled = true, put(second, 1)), 2);
+    DO(node_raft_hand_over(second->w.raft), 12);
+    cluster_end();
+    scene("the only successor has a slow disk", NULL);
+    DO(sight(b)->sync_ns = 500 * MS, 30);
+    DO(c->frozen = true, 12);
+    DO(node_raft_hand_over(a->w.raft), 4);
+    cluster_end();
+}
+
 static void test_each_event_has_the_recorded_effects(void **state)
 {
     log_lines_init(&said);
     requests();
     leaders();
     members();
+    leases();
+    failures();
+    disks();
     log_lines_expect_file(&said, "test/unit/node/transcript.txt");
 }
 

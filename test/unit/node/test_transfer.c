@@ -224,6 +224,21 @@ static void only_a_learner_waits_for_its_device(void **state)
     assert_true(node_pace_by_device(&conf, 3));
 }
 
+static void a_member_that_returns_gets_short_pauses_again(void **state)
+{
+    struct peer *first = begin();
+    struct peer *lagging = begin_sending(first);
+    for (int i = 0; i < 6; i++)
+        (void)pause_after_failure(first, lagging);
+    lagging->frozen = true;
+    node_raft_snapshot_sent(first->w.raft, lagging->w.id, false);
+    ticks(3 * ELECTION_TICKS);
+    lagging->frozen = false;
+    ticks(2);
+    assert_in_range(pause_after_failure(first, lagging), 2, 5);
+    cluster_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -238,6 +253,7 @@ int main(void)
         cmocka_unit_test(a_transfer_pauses_only_while_syncs_are_slow),
         cmocka_unit_test(a_transfer_runs_flat_out_while_nothing_commits),
         cmocka_unit_test(only_a_learner_waits_for_its_device),
+        cmocka_unit_test(a_member_that_returns_gets_short_pauses_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
