@@ -20,9 +20,10 @@ enum {
     PAGE_BYTES = 4096,
     /* A long or compressed row lies in several leaves, and the backend may refill those around it.
      * The file keeps the space for the copies of two portions, which would be a large part of a
-     * small store. So the limit for such rows is a share of the store. At the highest limit,
-     * a compaction grows the file by up to about 5.5 MiB. That is measured with random values, not
-     * a bound, and must stay below what a full disk leaves (NODE_UNCOVERED_BYTES). */
+     * small store. So their stored bytes are limited to a share of the store. At the highest limit,
+     * which counts bytes before compression, a compaction grows the file by up to about 5.5 MiB.
+     * That is measured with random values, not a bound, and must stay below what a full disk leaves
+     * (NODE_UNCOVERED_BYTES). */
     LONG_ROW_COPIED_BYTES = 3 * PAGE_BYTES,
     LONG_COPIED_BYTES_MIN = 512 * 1024,
     LONG_COPIED_BYTES_MAX = 4 * 1024 * 1024,
@@ -59,8 +60,10 @@ struct mvcc_compact {
     struct mvcc_portion *open;
     uint32_t charged;    /* rows that count against the limit of the open portion */
     size_t copied_bytes; /* an estimate of what its commit will copy */
-    size_t passed_bytes; /* of the rows since the last one that goes, as they are stored */
-    size_t long_copied_bytes, long_copied_bytes_max; /* of long and compressed rows only */
+    size_t passed_bytes; /* of the rows since the last one that goes */
+    /* Of long and compressed rows only: */
+    size_t long_copied_bytes;
+    size_t passed_stored_bytes, long_stored_bytes, long_stored_bytes_max; /* after compression */
     uint64_t gone_count;
     uint32_t crc;
     uint32_t whole_crc; /* of all rows, until a key is found to stay */
@@ -172,6 +175,7 @@ static bool skip_known(struct mvcc_compact *c)
         mvcc__stretches_add(&c->made, *s, c->crc);
         c->crc = crc32c_combine(c->crc, s->crc, s->bytes);
         c->passed_bytes += s->bytes;
+        c->passed_stored_bytes += s->bytes;
         c->key_stays = true;
         c->next = s->end;
     }
@@ -197,7 +201,7 @@ static void sum_up(struct mvcc_compact *c, const struct mvcc_batch_row *row, boo
 
 /* --- listing --- */
 
-static size_t long_copied_bytes_max(const struct backend *b)
+static size_t long_stored_bytes_max(const struct backend *b)
 {
     struct backend_size size = {0};
     (void)b->size(b->arg, &size); /* the read that follows reports an error */
@@ -216,8 +220,8 @@ static int portion_need(struct mvcc_compact *c)
     c->open->count = 0;
     c->charged = 0;
     c->copied_bytes = 0;
-    c->long_copied_bytes = 0;
-    c->long_copied_bytes_max = long_copied_bytes_max(c->m->backend);
+    c->long_copied_bytes = c->long_stored_bytes = 0;
+    c->long_stored_bytes_max = long_stored_bytes_max(c->m->backend);
     return 0;
 }
 
@@ -241,24 +245,31 @@ static size_t portion_room(const struct mvcc_compact *c)
     return room < MVCC_BATCH_ROWS ? room : MVCC_BATCH_ROWS;
 }
 
+static size_t least(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
 /* Rows that lie close together share their pages. */
 static void count_copies(struct mvcc_compact *c, const struct mvcc_batch_row *row, bool kept)
 {
     ASSERT(c->open != NULL);
-    c->passed_bytes += row->stored_bytes;
+    c->passed_bytes += row->kv_bytes;
+    c->passed_stored_bytes += row->stored_bytes;
     if (kept) return;
-    c->copied_bytes += c->passed_bytes < PAGE_BYTES ? c->passed_bytes : PAGE_BYTES;
+    c->copied_bytes += least(c->passed_bytes, PAGE_BYTES);
     if (!row->is_short) {
-        c->long_copied_bytes += c->passed_bytes < LONG_ROW_COPIED_BYTES ? c->passed_bytes
-                                                                        : LONG_ROW_COPIED_BYTES;
+        c->long_copied_bytes += least(c->passed_bytes, LONG_ROW_COPIED_BYTES);
+        c->long_stored_bytes += least(c->passed_stored_bytes, LONG_ROW_COPIED_BYTES);
     }
-    c->passed_bytes = 0;
+    c->passed_bytes = c->passed_stored_bytes = 0;
 }
 
 static bool copies_enough(const struct mvcc_compact *c)
 {
     return c->copied_bytes >= PORTION_COPIED_BYTES ||
-           c->long_copied_bytes >= c->long_copied_bytes_max;
+           c->long_copied_bytes >= LONG_COPIED_BYTES_MAX ||
+           c->long_stored_bytes >= c->long_stored_bytes_max;
 }
 
 /* Puts the row into the portion, or returns true if it stays. */

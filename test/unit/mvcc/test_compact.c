@@ -461,14 +461,22 @@ static void give_packed(struct backend_cursor *c, enum backend_need need,
 }
 
 /* A row that goes and one that stays take 2 KiB, so 256 fill the least limit. */
-static void compressed_rows_count_as_they_are_stored(void **state)
+static void compressed_rows_count_as_stored_up_to_the_highest_limit(void **state)
 {
-    struct kit *k = *state;
-    plain = k->backend.face;
-    k->backend.face.seek = seek_packed;
-    k->backend.face.next = next_packed;
-    k->backend.face.cursor_brief = give_packed;
-    assert_in_range(first_portion_rows(k, 7000), 256 - 32, 256 + 32);
+    const size_t rows_by_mib[][2] = {{1, 256}, {4096, 342}};
+    for (size_t i = 0; i < 2; i++) {
+        struct kit k;
+        kit_prepare(&k);
+        k.backend.face.size = given_size;
+        store_bytes = (uint64_t)rows_by_mib[i][0] << 20;
+        kit_open(&k);
+        plain = k.backend.face;
+        k.backend.face.seek = seek_packed;
+        k.backend.face.next = next_packed;
+        k.backend.face.cursor_brief = give_packed;
+        assert_in_range(first_portion_rows(&k, 7000), rows_by_mib[i][1], rows_by_mib[i][1] + 32);
+        kit_deinit(&k);
+    }
 }
 
 int main(void)
@@ -491,7 +499,7 @@ int main(void)
         T(rows_that_share_pages_go_in_one_portion),
         T(rows_on_pages_of_their_own_make_shorter_portions),
         cmocka_unit_test(portions_of_long_rows_are_a_share_of_the_store),
-        T(compressed_rows_count_as_they_are_stored),
+        cmocka_unit_test(compressed_rows_count_as_stored_up_to_the_highest_limit),
         T(loading_follows_the_rules_of_rebuilding),
         T(a_bumped_store_starts_compacted),
         T(loading_refuses_what_is_no_row),
