@@ -4,7 +4,16 @@ import re
 
 from harness import expect, expect_in, until
 from manual import Page
-from rig import OURS, PLAIN_TAG, Rig, expect_shown, follow, kubeadms_images, release_tag
+from rig import (
+    OURS,
+    PATIENCE_S,
+    PLAIN_TAG,
+    Rig,
+    expect_shown,
+    follow,
+    kubeadms_images,
+    release_tag,
+)
 from sites import A, B, C
 
 ENV = ". /etc/kubernetes/etcd.env\n"
@@ -192,7 +201,7 @@ def lose_the_first_member(plane):
 
 
 def bootstrap_a_second_cluster(plane):
-    """This is the limit that the page states, and the condition of the alert EtcdTwoClusters."""
+    """The alert EtcdTwoClusters fires, whether a peer's call or a write reaches it first."""
     def alert_holds():
         metrics = plane.rig.run(f"curl -sS http://{A}:2381/metrics")
         return any(re.search(rf'known_peers.*Remote="{peer}"}} 1', metrics)
@@ -203,8 +212,7 @@ def bootstrap_a_second_cluster(plane):
               sed -i /initial-cluster-state/d etcd-next.yaml; stop""", B)
     plane.set_aside(B)
     plane.run("start", B)
-    plane.rig.eventually(f"curl -f http://{B}:2381/readyz")
-    until(alert_holds, "the alert", pause_s=1)
+    until(alert_holds, "the alert", PATIENCE_S, pause_s=1)
     plane.replace(B)
     plane.store("reunited")
     expect(alert_holds(), False)
