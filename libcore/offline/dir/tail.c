@@ -126,11 +126,18 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
     return 0;
 }
 
+static void rewind_tail(void *arg)
+{
+    struct cursor *c = arg;
+    c->at = 0;
+}
+
 static int replay(struct offline_dir *d, struct offline_catch_up how, struct offline_db **out,
                   struct errmsg *em)
 {
     struct cursor cursor = {d, how.skips_v2, 0};
     const struct offline__replay r = {.next = next_entry,
+                                      .rewind = rewind_tail,
                                       .arg = &cursor,
                                       .commit = d->start.contents.hard_state.commit,
                                       .member_id = d->member_id,

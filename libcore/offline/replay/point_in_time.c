@@ -211,6 +211,13 @@ static int next_entry(void *arg, struct apply_entry *out, struct errmsg *em)
     return 0;
 }
 
+static void rewind_log(void *arg)
+{
+    struct recovery *c = arg;
+    c->repeated = 0;
+    wal_log_rewind(&c->log.reader, c->replay->from_index);
+}
+
 static bool has_started(void *arg, uint64_t member_id)
 {
     const struct recovery *c = arg;
@@ -223,13 +230,13 @@ static int64_t raised(void *arg, raft_index index)
     return offline__replay_log_changes(&c->log, index).raised;
 }
 
-/* A target names a point of the old cluster's history, and an observer reports that history. So
- * does the error for a gap. */
+/* A target names a point of the old cluster's history, and an observer reports that history.
+ * What a gap hides may have replaced the uncommitted entries before it. */
 static bool takes_all(const struct recovery *c)
 {
     const struct offline_restore_replay *r = c->replay;
     return r->to_revision == 0 && r->to_index == 0 && c->observer.made == NULL &&
-           (c->log.gap.text[0] == '\0' || r->ends_at_gap);
+           c->log.gap.text[0] == '\0';
 }
 
 static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
@@ -238,6 +245,7 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
     /* A target before the snapshot is refused later; the whole replay finds the possible range. */
     const struct offline__replay replay = {
         .next = next_entry,
+        .rewind = rewind_log,
         .has_started = has_started,
         .raised = raised,
         .arg = c,
@@ -248,7 +256,7 @@ static int apply(struct recovery *c, struct offline_db **out, struct errmsg *em)
         .to_index = r->to_index >= r->from_index ? r->to_index : 0,
         .takes_all = takes_all(c),
         .compact = c->observer.made == NULL};
-    wal_log_rewind(&c->log.reader, r->from_index);
+    rewind_log(c);
     int rc = offline__replay(c->snapshot, &replay, &c->done, out, em);
     if (rc == 0 || rc == E_INTR) return rc;
     if (rc == E_CORRUPT && c->done.revision > 0) return refuse(c, em);

@@ -42,7 +42,6 @@ struct replay {
     struct mvcc *mvcc; /* that of `load` */
     struct storage_applier applier;
     bool in_doubt; /* the entry at hand, or an earlier one, is not known to be committed */
-    bool gave_up;  /* that entry has failed, and the file has all before it */
     struct errmsg *em;
 };
 
@@ -149,22 +148,6 @@ static bool is_committed(const struct replay *p, const struct apply_entry *e)
     return self != NULL && !self->is_learner && membership_voter_count(members) == 1;
 }
 
-/* Nothing can be committed after a failed entry, so the earlier ones are committed first. */
-static int apply_in_doubt(struct replay *p, const struct apply_entry *e,
-                          struct offline__replayed *done)
-{
-    int rc = storage_applier_commit(&p->applier, p->em);
-    if (rc < 0) return rc;
-    rc = apply_one(p, e);
-    if (rc == 0) done->in_doubt++;
-    if (rc != E_CORRUPT) return rc;
-    errmsg_prefix(p->em, "cannot apply entry %" PRIu64, e->index);
-    if (p->o->warn != NULL) p->o->warn(p->o->warn_arg, p->em->text);
-    p->em->text[0] = '\0';
-    p->gave_up = true;
-    return 0;
-}
-
 /* Returns 1 if the replay ends before the next entry. */
 static int apply_next(struct replay *p, struct offline__replayed *done)
 {
@@ -173,8 +156,11 @@ static int apply_next(struct replay *p, struct offline__replayed *done)
     if (rc < 0) return rc == E_NOTFOUND ? 1 : rc;
     p->in_doubt |= !is_committed(p, &e);
     if (!p->in_doubt) return apply_one(p, &e);
-    rc = p->r->takes_all ? apply_in_doubt(p, &e, done) : 1;
-    return p->gave_up ? 1 : rc;
+    if (!p->r->takes_all || e.index == done->unusable) return 1;
+    rc = apply_one(p, &e);
+    if (rc == 0) done->in_doubt++;
+    if (rc == E_CORRUPT) done->unusable = e.index;
+    return rc;
 }
 
 static bool at_target(const struct replay *p)
@@ -211,7 +197,7 @@ static int replay_part(struct replay p, const char *path, struct offline__replay
     int rc = load_tables(&p, path);
     if (rc == 0) rc = load_apply(&p);
     if (rc == 0) rc = apply_all(&p, done, &raised);
-    if (rc == 0 && !p.gave_up) rc = storage_applier_commit(&p.applier, p.em);
+    if (rc == 0) rc = storage_applier_commit(&p.applier, p.em);
     if (rc == 0 && raised != 0) rc = mvcc_raise(&p.backend, raised, p.em);
     storage_applier_close(&p.applier);
     mvcc_free(p.mvcc);
@@ -335,6 +321,23 @@ static int replay_damaged(struct offline_db *store, struct replay p, const char 
     return replay_copy(store, p, path, done);
 }
 
+/* Nothing can be committed after a failed entry. So if that entry is in doubt, a second attempt
+ * ends before it. That spares every other replay a sync for each such entry. */
+static int replay_usable(struct offline_db *store, struct replay p, const char *path,
+                         struct offline__replayed *done)
+{
+    const bool has_losses = offline_db_info(store)->has_losses;
+    const int rc = (has_losses ? replay_damaged : replay_copy)(store, p, path, done);
+    if (rc != E_CORRUPT || done->unusable == 0) return rc;
+    errmsg_prefix(p.em, "cannot apply entry %" PRIu64, done->unusable);
+    if (p.o->warn != NULL) p.o->warn(p.o->warn_arg, p.em->text);
+    p.em->text[0] = '\0';
+    (void)p.o->disk->unlink(p.o->disk->arg, path);
+    *done = (struct offline__replayed){.unusable = done->unusable};
+    p.r->rewind(p.r->arg);
+    return (has_losses ? replay_damaged : replay_copy)(store, p, path, done);
+}
+
 static void loss_is_known(void *arg, const char *what)
 {
 }
@@ -349,13 +352,14 @@ int offline__replay(struct offline_db *store, const struct offline__replay *r,
     char path[DATADIR_PATH_BYTES_MAX];
     char lock[DATADIR_PATH_BYTES_MAX + sizeof "-lock"];
     const char *const files[] = {path, lock};
+    ASSERT(!r->takes_all || r->rewind != NULL);
     *done = (struct offline__replayed){.copied = false};
     int rc = name_copy(o, path, em);
     if (rc < 0) return rc;
     ASSERT(strcmp(path, info->path) != 0); /* `path` is written, and then deleted */
     (void)snprintf(lock, sizeof lock, "%s-lock", path);
     signals_guard_files(files, sizeof files / sizeof files[0]);
-    rc = (info->has_losses ? replay_damaged : replay_copy)(store, p, path, done);
+    rc = replay_usable(store, p, path, done);
     if (rc == 0) rc = offline_db_open(o, path, &result, em);
     if (rc == 0 && info->has_losses) offline_db_source(result)->lost = loss_is_known;
     if (rc == 0 && r->keeps_kind && info->kind == OFFLINE_BBOLT) rc = to_bbolt(&result, path, em);

@@ -17,6 +17,8 @@ struct offline__replay {
     /* Returns the next entry, valid until the next call, or E_NOTFOUND after the last. The first
      * one follows the consistent index. */
     int (*next)(void *arg, struct apply_entry *out, struct errmsg *em);
+    /* Makes `next` begin again. Only `takes_all` needs it. */
+    void (*rewind)(void *arg);
     /* Returns whether this learner is known to have run. If not, an entry that adds it and names no
      * limit is judged by upstream's default (doc/decisions/raft.md). NULL: all have. */
     bool (*has_started)(void *arg, uint64_t member_id);
@@ -38,10 +40,11 @@ struct offline__replay {
 
 /* How far a replay came, also one that failed. */
 struct offline__replayed {
-    bool copied;      /* the temporary copy was made */
-    int64_t revision; /* 0: it was not loaded */
-    raft_index index; /* of the last entry that was applied */
-    size_t in_doubt;  /* the last so many of them are not known to be committed */
+    bool copied;         /* the temporary copy was made */
+    int64_t revision;    /* 0: it was not loaded */
+    raft_index index;    /* of the last entry that was applied */
+    size_t in_doubt;     /* the last so many of them are not known to be committed */
+    raft_index unusable; /* such an entry that could not be applied, or 0 */
 };
 
 /* Copies `store`, which has been scanned, to `temp_dir` and applies the committed entries to the

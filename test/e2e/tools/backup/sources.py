@@ -10,6 +10,7 @@ from harness import expect, expect_in, tree
 from installing import INSTALL, keys, prepare
 from kit import add_cases, backup, flip, newest_file, restored
 from raw import message
+from restore_guards import traced
 from tool_runs import last_entry, member, put, records, refused, reopen_wal, run, segments
 
 HARMLESS = "warning: the data has a fault that does not prevent a start"
@@ -185,14 +186,22 @@ def a_data_directory_is_restored_with_its_wal(folder):
     expect(restored(folder, aside, "--replay", f"{folder}/wal")[0], {"key": "v"})
 
 
-def writes_that_may_have_been_acknowledged_are_restored(folder):
-    """A member of three has them in its WAL, but has not recorded that they are committed."""
+def stopped_member_of_three(folder):
+    """Returns its data directory, and the ID of another member."""
     cluster = Cluster(folder, *QUICK_ELECTIONS).start()
-    data, store = cluster[0].data, f"{cluster[0].data}/member/snap/db"
-    removal = message((2, 1), (3, cluster[2].id))
+    other = cluster[2].id
     cluster[0].insist("put", "known", "v")
     cluster[0].stop()
     cluster.kill()
+    return cluster[0].data, other
+
+
+def writes_that_may_have_been_acknowledged_are_restored(folder):
+    """A member of three has them in its WAL, but has not recorded that they are committed."""
+    data, other = stopped_member_of_three(folder)
+    store, before = f"{data}/member/snap/db", f"{folder}/before.db"
+    removal = message((2, 1), (3, other))
+    run("etcd-utl", "snapshot", "save", before, data)
     at, term = last_entry(data)
     intact = shutil.copytree(f"{data}/member/wal", f"{folder}/wal")
     wal = reopen_wal(data)[0].put(at + 1, term, "one").entry(at + 2, term, removal, 1)
@@ -211,6 +220,29 @@ def writes_that_may_have_been_acknowledged_are_restored(folder):
     expect(found, everything)
     expect_in(f"cannot apply entry {at + 4}", log)
     expect_in("are left out (2)", log)
+    found, log = restored(folder, before, "--replay", data)
+    expect((found, "are included (3)" in log), (everything, True), log)
+
+
+def a_long_uncommitted_tail_takes_few_syncs(folder):
+    data, _ = stopped_member_of_three(folder)
+    at, term = last_entry(data)
+    wal = reopen_wal(data)[0]
+    for n in range(100):
+        wal.put(at + 1 + n, term, f"key{n}")
+    done = traced(["-f", "-einject=fdatasync:error=EIO:when=20"], "etcd-utl", "get", data, "key99")
+    expect(done.stdout, "key99\nv\n", done.stderr)
+
+
+def uncommitted_entries_before_a_gap_are_left_out(folder):
+    """Here, a snapshot of the next leader has replaced them."""
+    data, _ = stopped_member_of_three(folder)
+    at, term = last_entry(data)
+    wal = reopen_wal(data)[0].put(at + 1, term, "stale")
+    wal.snapshot(at + 9, term + 1).commit(at + 9, term + 1)
+    found, log = restored(folder, f"{data}/member/snap/db", NO_HASH)
+    expect(found, {"known": "v"}, log)
+    expect_in("it is usable only up to index", log)
 
 
 def add(tap):
@@ -222,5 +254,7 @@ def add(tap):
                the_wal_of_another_store_is_not_applied,
                a_data_directory_is_restored_with_its_wal,
                writes_that_may_have_been_acknowledged_are_restored,
+               uncommitted_entries_before_a_gap_are_left_out,
                a_later_storage_version_is_saved_but_not_restored,
-               a_member_among_the_backups_is_not_taken_for_them])
+               a_member_among_the_backups_is_not_taken_for_them],
+              [a_long_uncommitted_tail_takes_few_syncs])
