@@ -456,7 +456,7 @@ static void test_a_million_leases_fit(void **state)
     world_close(&w);
 }
 
-/* As in upstream, one lease of the third crowd still counts towards the second, which reaches it. */
+/* As in upstream, one lease of the third crowd counts towards the second, which reaches it. */
 static void test_each_crowd_of_leases_is_spread_by_itself(void **state)
 {
     enum { CROWD = LEASE_SPREAD_PER_SECOND + 10 };
