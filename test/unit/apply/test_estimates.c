@@ -285,6 +285,9 @@ static void test_a_probe_ends_at_its_limits(void **state)
         assert_int_equal(probe(limits[i], all), E_AGAIN);
         assert_string_equal(rows_read, "ab");
     }
+    const void *kept = TXN(put_op("a", "", VALUE), put_op("b", "", VALUE), put_op("c", "", VALUE));
+    assert_int_equal(probe(limits[1], kept), E_AGAIN);
+    assert_string_equal(rows_read, "ab");
     assert_int_equal(
         probe((struct apply_probe){.responses = true, .rows_left = 4, .bytes_left = 43}, all), 0);
 }

@@ -584,6 +584,23 @@ static void test_a_token_in_use_does_not_hold_up_the_sweep(void **state)
     test_heap_check_empty(&heap);
 }
 
+static void test_a_role_reaches_a_user_behind_chunks_that_lack_it(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (unsigned n = 0; n < 2 * AUTH_CHUNK_RECORDS; n++)
+        assert_int_equal(tenant(&a, AUTH_USER_ADD, n), 0);
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("k")}), 0);
+    assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), 0);
+    /* A stored user may also name a role that does not exist. */
+    assert_int_equal(auth__set_user(a, S("\x0a\x01u\x1a\x04gone\x1a\x02r0"), 1), 0);
+    assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), 0);
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -606,6 +623,7 @@ int main(void)
         cmocka_unit_test(test_a_token_has_one_spelling),
         cmocka_unit_test(test_a_user_keeps_the_other_roles_in_order),
         cmocka_unit_test(test_a_token_in_use_does_not_hold_up_the_sweep),
+        cmocka_unit_test(test_a_role_reaches_a_user_behind_chunks_that_lack_it),
     };
     return cmocka_run_group_tests_name("auth", tests, NULL, NULL);
 }

@@ -388,8 +388,11 @@ static void test_a_row_that_does_not_parse_is_named(void **state)
     fake_backend_set(&k.backend, TABLE_KEY, mvcc__rev_key(MARK, 0, false, key), S("\xff"));
     assert_int_equal(range_by_value(), E_CORRUPT);
     assert_string_equal(k.em.text, "revision 6,0 is not a valid KeyValue");
-    assert_int_equal(compact(), E_CORRUPT);
-    assert_string_equal(k.em.text, "table \"key\": revision 6,0 is not a valid KeyValue");
+    for (int i = 0; i < 2; i++) {
+        k.em.text[0] = '\0';
+        assert_int_equal(i == 0 ? compact() : load(), E_CORRUPT);
+        assert_string_equal(k.em.text, "table \"key\": revision 6,0 is not a valid KeyValue");
+    }
     end();
     for (int i = 0; i < 2; i++) {
         begin();

@@ -2,6 +2,7 @@
  * it, by tick and member, the outputs of both halves, the changes of the status, and the log. */
 #include "disks.h"
 #include "log_lines.h"
+#include "node/node_terms.h"
 
 #define SAY(...)             log_lines_add(&said, __VA_ARGS__)
 #define DO(call, count)      (SAY("> %s\n", #call), (void)(call), observe(count))
@@ -10,7 +11,7 @@
     propose(p, NEW(Etcdserverpb__InternalRaftRequest, etcdserverpb__internal_raft_request,         \
                    __VA_ARGS__))
 
-enum { WORDS_MAX = 48, FIELDS = 18 };
+enum { WORDS_MAX = 48, FIELDS = 19 };
 
 /* What a member has done in the present tick. */
 static struct seen {
@@ -41,6 +42,14 @@ static void note_reply(struct member_world *w, const struct node_reply *r)
     note(w, "reply:", r->error != 0 ? err_symbol(r->error) : "ok");
 }
 
+static void note_write(struct member_world *w, const struct node_persist *p)
+{
+    char terms[32] = "";
+    if (p->terms != NULL)
+        (void)snprintf(terms, sizeof terms, "+%zuterms", p->terms->len / NODE_TERM_BYTES);
+    note(w, p->must_sync ? "sync" : "write", terms);
+}
+
 static bool is_routine(enum raft_message_type type)
 {
     return type == RAFT_MSG_HEARTBEAT || type == RAFT_MSG_HEARTBEAT_RESP ||
@@ -54,9 +63,7 @@ static bool on_raft(struct member_world *w, struct node_raft_output *o)
         [NODE_LEAD] = "new-leader", [NODE_READ_OK] = "read-ok", [NODE_STOPPING] = "stopping"};
     const bool sends = o->kind == NODE_RAFT_SEND || o->kind == NODE_RAFT_SEND_SNAPSHOT;
     if (sends && !is_routine(o->u.message.type)) note(w, raft_message_name(o->u.message.type), "");
-    if (o->kind == NODE_RAFT_PERSIST)
-        note(w, o->u.persist.must_sync ? "sync" : "write",
-             o->u.persist.terms != NULL ? "+terms" : "");
+    if (o->kind == NODE_RAFT_PERSIST) note_write(w, &o->u.persist);
     if (o->kind == NODE_RAFT_LOAD) note(w, "load", "");
     if (o->kind == NODE_RAFT_TRANSFER) note(w, "transfer", "");
     if (o->kind == NODE_RAFT_REPLY) note_reply(w, &o->u.reply);
@@ -94,10 +101,12 @@ static const struct log FILTER = {.emit = on_log, .arg = &said};
 static void note_status(struct member_world *w)
 {
     static const char *const NAMES[FIELDS] = {
-        "term",    "lead",    "vote",    "state",       "last",     "commit",
-        "applied", "leader",  "learner", "alone",       "sole",     "needed",
-        "repeats", "awaited", "stopped", "handed-over", "trickles", "reasons"};
+        "term",    "lead",        "vote",     "state",   "last",   "commit",  "applied",
+        "leader",  "learner",     "alone",    "sole",    "needed", "repeats", "awaited",
+        "stopped", "handed-over", "trickles", "reasons", "first"};
     const struct node_status *s = &w->status;
+    struct raft_status st;
+    raft_status(node_raft_core(w->raft), &st);
     const uint64_t now[FIELDS] = {s->term,       s->lead,
                                   s->vote,       (uint64_t)s->state,
                                   s->last,       s->commit,
@@ -106,7 +115,8 @@ static void note_status(struct member_world *w)
                                   s->sole_voter, s->needed_from,
                                   s->repeats,    s->compaction_awaited,
                                   s->stopped,    s->handed_over,
-                                  s->trickles,   health_condition(&s->health).reasons};
+                                  s->trickles,   health_condition(&s->health).reasons,
+                                  st.first};
     for (size_t i = 0; i < FIELDS; i++) {
         char value[24];
         (void)snprintf(value, sizeof value, "=%" PRIu64, now[i]);
@@ -288,6 +298,13 @@ static void leaders(void)
     DO((first->cut = true, member_read(&other(first, 0)->w, 0), report_gone(first)), 25);
     DO(first->cut = false, 2);
     DO(report_gone(leader()), 12);
+    cluster_end();
+    scene("a member misses a term, and a ballot fails", NULL);
+    DO((c->cut = true, set_alarm(a, 1, a->w.id)), 0);
+    DO(move_leader(a, b), 1);
+    DO(put(b, 14), 1);
+    DO(c->cut = false, 2);
+    DO(b->frozen = a->disk_stuck = true, 50);
     cluster_end();
 }
 

@@ -159,9 +159,10 @@ static void only_a_prefix_that_ends_in_a_name_has_siblings(void **state)
     static const struct {
         const char *prefix, *extra;
         enum plan_refusal refusal;
-    } ROWS[] = {{"/app", "/apple", PLAN_DELETES_SIBLING}, {"v1", "v10", PLAN_DELETES_SIBLING},
-                {"é", "été", PLAN_DELETES_SIBLING},       {"/app", "/app/k", PLAN_ACCEPTED},
-                {"/app", "/app", PLAN_ACCEPTED},          {"app:", "app:k", PLAN_ACCEPTED}};
+    } ROWS[] = {{"/app", "/apple", PLAN_DELETES_SIBLING}, {"v", "v1", PLAN_DELETES_SIBLING},
+                {"v1", "v10", PLAN_DELETES_SIBLING},      {"é", "été", PLAN_DELETES_SIBLING},
+                {"/app", "/app/k", PLAN_ACCEPTED},        {"/app", "/app", PLAN_ACCEPTED},
+                {"app:", "app:k", PLAN_ACCEPTED}};
     for (size_t i = 0; i < COUNT(ROWS); i++) {
         struct plan_rules r = rules_of(PLAN_IMPORT, ROWS[i].prefix);
         r.is_complete = true;

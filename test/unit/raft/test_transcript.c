@@ -183,6 +183,13 @@ static struct raft_snapshot *snapshot(raft_term term, raft_index index, raft_id 
     return &s;
 }
 
+static int loaded(const struct raft_entry *entries, size_t count)
+{
+    struct raft_entry *copy = NULL;
+    assert_int_equal(raft_entries_copy(&heap.alloc, entries, count, &copy), 0);
+    return raft_loaded(r, &last_load, 0, copy, count);
+}
+
 static void say_state(void)
 {
     struct raft_status st;
@@ -214,6 +221,12 @@ static void elections(void)
     MSG(VOTE, .from = 3, .term = 4, .log_term = 3, .index = 3);
     MSG(PRE_VOTE, .from = 2, .term = 3, .log_term = 3, .index = 3);
     MSG(STORAGE_APPLY, .from = 2, .term = 4);
+    MSG(HUP, .from = 2, .term = 4);
+    MSG(BEAT, .from = 2, .term = 4);
+    MSG(UNREACHABLE, .from = 2, .term = 4);
+    MSG(SNAP_STATUS, .from = 2, .term = 4);
+    MSG(CHECK_QUORUM, .from = 2, .term = 4);
+    MSG(FORGET_LEADER, .from = 2, .term = 4);
 }
 
 static void following(void)
@@ -293,6 +306,12 @@ static void catching_up(void)
     TELL(raft_report_snapshot(r, 3, true));
     MSG(APP_RESP, .from = 4, .term = 3, .index = 2, .reject = true);
     TELL(raft_report_snapshot(r, 4, true));
+
+    const struct raft_entry two_terms[] = {{.term = 1, .index = 1}, {.term = 2, .index = 2}};
+    lead("a loaded slice begins in an older term", (struct raft_opts){0});
+    TELL(raft_evict(r, 2));
+    MSG(APP_RESP, .from = 3, .term = 3, .index = 2, .reject = true, .reject_hint = 1);
+    DO(loaded(two_terms, 2));
 }
 
 static void transfers(void)
@@ -328,6 +347,11 @@ static void changes(void)
     MSG(APP_RESP, .from = 2, .term = 3, .index = 6);
     MSG(APP_RESP, .from = 2, .term = 3, .index = 7);
     TELL(say_state());
+    lead("a joint configuration that is left explicitly", (struct raft_opts){0});
+    DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, BYTES("\x08\x02\x12\x04\x08\x00\x10\x04")));
+    MSG(APP_RESP, .from = 2, .term = 3, .index = 4);
+    DO(propose(RAFT_ENTRY_CONF_CHANGE, REMOVAL));
+
     lead("the leader is removed", (struct raft_opts){.step_down_on_removal = true});
     DO(propose(RAFT_ENTRY_CONF_CHANGE, REMOVAL));
     apply_waits = true;
@@ -388,11 +412,28 @@ static void test_a_change_may_have_unknown_fields_but_no_broken_ones(void **stat
     assert_int_equal(decode(RAFT_ENTRY_CONF_CHANGE_V2, bytes_of(many, sizeof many), &cc), E_TOOBIG);
 }
 
+static void test_no_failed_allocation_leaks_a_snapshot(void **state)
+{
+    for (size_t nth = 1, failed = 1; failed > 0; nth++) {
+        test_heap_init(&heap);
+        log_lines_init(&said);
+        begin("", (struct raft_opts){0});
+        heap.fail_at = heap.allocation_count + nth;
+        (void)raft_step(
+            r, &(struct raft_message){RAFT_MSG_SNAP, 1, 2, 2, .snapshot = snapshot(2, 9, 1)});
+        for (struct raft_obligation o; raft_take(r, &o) > 0;)
+            raft_obligation_deinit(&o, &heap.alloc);
+        failed = heap.failure_count;
+        end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_input_gets_the_recorded_response),
         cmocka_unit_test(test_a_change_may_have_unknown_fields_but_no_broken_ones),
+        cmocka_unit_test(test_no_failed_allocation_leaks_a_snapshot),
     };
     return cmocka_run_group_tests_name("raft: transcript", tests, NULL, NULL);
 }

@@ -711,6 +711,15 @@ static void test_the_newest_places_are_remembered(void **state)
         assert_int_equal(wal_places_find(&places, i).index, i < 4 ? 0 : i - i % 2);
 }
 
+static void test_a_directory_that_holds_another_is_not_removed(void **state)
+{
+    struct simdisk *d = disk_of(SOUND);
+    expect_refusal(wal_fs_remove_dir(o.disk, o.alloc, "a/b", &em), E_EXIST,
+                   "cannot remove \"" DIR "\": file exists");
+    expect_entries(d);
+    simdisk_free(d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -723,6 +732,7 @@ int main(void)
         cmocka_unit_test(test_a_long_start_tells_its_progress_and_skips_applied_entries),
         cmocka_unit_test(test_a_configuration_survives_its_record_unless_it_is_too_large),
         cmocka_unit_test(test_the_newest_places_are_remembered),
+        cmocka_unit_test(test_a_directory_that_holds_another_is_not_removed),
     };
     return cmocka_run_group_tests_name("wal: failures", tests, NULL, NULL);
 }

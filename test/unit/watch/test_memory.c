@@ -106,12 +106,36 @@ static void test_many_keys(void **state)
     many(MANY_KEYS, false, 10);
 }
 
+static void test_a_batch_leaves_the_ring_when_it_is_no_longer_recent(void **state)
+{
+    static struct rig r;
+    struct test_heap batches;
+    struct rig_watcher w = rig_watcher(1, "a", NULL, 0);
+    size_t each = 0;
+    test_heap_init(&batches);
+    assert_int_equal(rig_init(&r, NULL), 0);
+    rig_add(&r, &w);
+    for (size_t trims = 1; trims <= WATCH_RING_TRIMS + 2; trims++) {
+        if (trims <= 2) kit_put(&r.k, "a", "1");
+        rig_publish(&r, &batches.alloc, true);
+        rig_rest(&r);
+        if (trims == 1) each = batches.live_blocks;
+        watch_shard_trim(r.shard);
+        const size_t gone = trims > WATCH_RING_TRIMS ? trims - WATCH_RING_TRIMS : 0;
+        assert_int_equal(batches.live_blocks, each * ((trims == 1 ? 1 : 2) - gone));
+    }
+    assert_true(each > 0);
+    watch_remove(&w.w);
+    rig_deinit(&r);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_allocation_fails),
         cmocka_unit_test(test_many_of_one_key),
         cmocka_unit_test(test_many_keys),
+        cmocka_unit_test(test_a_batch_leaves_the_ring_when_it_is_no_longer_recent),
     };
     return cmocka_run_group_tests_name("watch memory", tests, NULL, NULL);
 }
