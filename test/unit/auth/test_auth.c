@@ -592,10 +592,13 @@ static void test_a_role_reaches_a_user_behind_chunks_that_lack_it(void **state)
     assert_int_equal(set_up(&heap.alloc, &a), 0);
     for (unsigned n = 0; n < 2 * AUTH_CHUNK_RECORDS; n++)
         assert_int_equal(tenant(&a, AUTH_USER_ADD, n), 0);
-    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("k")}), 0);
+    assert_int_equal(change(&a, (struct auth_change){AUTH_ROLE_ADD, .role = S("r2")}), 0);
+    assert_int_equal(
+        change(&a, (struct auth_change){AUTH_USER_GRANT_ROLE, .user = S("u"), .role = S("r2")}), 0);
+    assert_int_equal(grant(&a, "r2", (struct auth_perm){.key = S("k")}), 0);
     assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), 0);
     /* A stored user may also name a role that does not exist. */
-    assert_int_equal(auth__set_user(a, S("\x0a\x01u\x1a\x04gone\x1a\x02r0"), 1), 0);
+    assert_int_equal(auth__set_user(a, S("\x0a\x01u\x1a\x04gone\x1a\x02r2"), 1), 0);
     assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), 0);
     auth_unref(a);
     test_heap_check_empty(&heap);

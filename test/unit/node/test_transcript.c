@@ -281,7 +281,7 @@ static void requests(void)
     DO(read_punctually(c), 4);
     DO(put(a, 14), 90);
     DO(c->cut = false, 6);
-    DO((b->cut = true, put(b, 1), member_read(&b->w, 0)), 0);
+    DO((b->cut = true, put(b, 70), member_read(&b->w, 0)), 0);
     DO((member_read(&b->w, 0), node_raft_stop(b->w.raft)), 1);
     cluster_end();
 }

@@ -290,6 +290,7 @@ static void received_snapshots(void)
 static void catching_up(void)
 {
     lead("a follower lags", (struct raft_opts){0});
+    MSG(VOTE_RESP, .from = 3, .term = 3);
     MSG(APP_RESP, .from = 3, .term = 3, .index = 9);
     TELL(raft_report_unreachable(r, 2));
     TELL(raft_report_unreachable(r, 9));
