@@ -105,6 +105,10 @@ def back_up_and_recover(folder, member, keys, size):
     kept = keys[: len(keys) // 10]
     member.ctl("del", keys[len(kept)], "--from-key")
     run_documented_steps(member, "The disk is full")
+    if subprocess.check_output(["stat", "-f", "-c%T", member.data]) == b"btrfs\n":
+        # It reports the freed space only after its next transaction.
+        subprocess.run(["sync", "--file-system", member.data], check=True)
+        until(lambda: member.ctl("put", "after", "sync", check=False).returncode == 0, "space")
     member.ctl("put", "after", "recovery")
     held = content(member)
     expect(len(held[1]), len(kept) + 1)
