@@ -1,6 +1,7 @@
 /* Entries that this server would not propose but that upstream can commit. */
 #include "apply_fixture.h"
 
+#include "apply/apply_int.h"
 #include "apply/check.h"
 #include "auth/auth.h"
 #include "pb/unpack.h"
@@ -229,6 +230,66 @@ static void test_v2_requests_of_old_logs(void **state)
     world_close(&w);
 }
 
+static void test_a_v2_put_is_the_clusters_only_at_its_two_paths(void **state)
+{
+    static const char *const OTHERS[] = {"/0/members//attributes", "/0/members/a1/raftAttributes",
+                                         "/1/members/a1/attributes"};
+    struct world w;
+    struct apply__request r;
+    world_init(&w);
+    for (size_t i = 0; i < sizeof OTHERS / sizeof *OTHERS; i++) {
+        assert_int_equal(apply__request_decode(v2_put(&w, OTHERS[i]), &w.a, &r, NULL), 0);
+        assert_int_equal(r.v2, APPLY__V2_KEYS);
+    }
+    world_close(&w);
+}
+
+#define HEADER "\xa2\x06\x07\x08\x05\x12\1u\x18\x09"
+#define PUT    "\x22\3\n\1k"
+
+/* A plain put needs no memory. Every other spelling gets the verdict of the general decoder. */
+static void test_a_put_is_decoded_in_any_spelling(void **state)
+{
+    enum { IN_PLACE = 1 };
+    const struct {
+        struct bytes data;
+        int outcome;
+    } rows[] = {
+        {LITERAL(PUT HEADER), IN_PLACE},
+        {LITERAL(HEADER PUT), IN_PLACE},
+        {LITERAL("\x22\x0d\n\1k\x12\0\x18\0\x20\0\x28\0\x30\0" HEADER), IN_PLACE},
+        {LITERAL("\x22\5\n\1k\x38\1" HEADER), IN_PLACE},
+        {LITERAL(PUT "\xa2\x06\x09\x08\x05\x12\1u\x18\x09\x22\0"), IN_PLACE},
+        {LITERAL(PUT HEADER "\x08\0"), 0},
+        {LITERAL(PUT "\x22\0" HEADER), 0},
+        {LITERAL(PUT HEADER "\xa2\x06\0"), 0},
+        {LITERAL("\x22\5\n\1k\x08\1" HEADER), 0},
+        {LITERAL("\x22\5\n\1k\x32\0" HEADER), 0},
+        {LITERAL(PUT "\xa2\x06\x09\x08\x05\x12\1u\x18\x09\x1a\0"), 0},
+        {LITERAL(PUT), E_CORRUPT},
+        {LITERAL(PUT HEADER "\x22"), E_CORRUPT},
+        {LITERAL("\x22\1\n" HEADER), E_CORRUPT},
+        {LITERAL("\x22\1\n" PUT HEADER), E_CORRUPT},
+        {LITERAL(PUT "\xa2\x06\1\x08"), E_CORRUPT},
+        {LITERAL(PUT "\xa2\x06\1\x08" HEADER), E_CORRUPT},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct world w;
+        struct apply__request r;
+        world_init(&w);
+        int rc = apply__request_decode(rows[i].data, &w.a, &r, NULL);
+        if (rc == 0 && w.store_heap.allocation_count == 0) rc = IN_PLACE;
+        if (rc != rows[i].outcome) fail_msg("row %zu: %d, not %d", i, rc, rows[i].outcome);
+        if (rc >= 0) {
+            assert_true(r.id == 5 && r.caller.revision == 9 && r.msg == &r.put);
+            assert_span(r.caller.user, "u");
+            assert_span(r.put.key, "k");
+            assert_false(r.put.prev_kv || r.put.ignore_value || r.put.ignore_lease);
+        }
+        world_close(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -241,6 +302,8 @@ int main(void)
         cmocka_unit_test(test_names_may_hold_any_bytes),
         cmocka_unit_test(test_a_put_inside_a_deleted_from_key_range_is_kept_and_logged),
         cmocka_unit_test(test_v2_requests_of_old_logs),
+        cmocka_unit_test(test_a_v2_put_is_the_clusters_only_at_its_two_paths),
+        cmocka_unit_test(test_a_put_is_decoded_in_any_spelling),
     };
     return cmocka_run_group_tests_name("apply committed", tests, NULL, NULL);
 }

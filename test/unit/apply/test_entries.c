@@ -608,6 +608,43 @@ static void test_both_ways_to_decode_a_put_agree(void **state)
     world_close(&w[0]);
 }
 
+static void test_the_quota_counts_the_store_and_the_runs(void **state)
+{
+    static const int64_t QUOTAS[] = {10000, 0, -1};
+    for (size_t i = 0; i < sizeof QUOTAS / sizeof *QUOTAS; i++) {
+        const bool none = QUOTAS[i] < 0;
+        const uint64_t quota = QUOTAS[i] > 0 ? (uint64_t)QUOTAS[i] : APPLY_QUOTA_BYTES_DEFAULT;
+        struct world w;
+        world_init(&w);
+        w.quota_bytes = QUOTAS[i];
+        assert_int_equal(world_start(&w), 0);
+        put(&w, "k", "v");
+        const uint64_t runs = mvcc_run_bytes(w.m);
+        assert_int_equal(apply_store_bytes(w.apply), runs);
+        apply_set_store_bytes(w.apply, quota / 2 - runs - 1);
+        assert_false(apply_quota_is_half_used(w.apply));
+        apply_set_store_bytes(w.apply, quota / 2 - runs);
+        assert_int_equal(apply_quota_is_half_used(w.apply), !none);
+        assert_true(apply_quota_has_room(w.apply, quota / 2 - 1));
+        assert_int_equal(apply_quota_has_room(w.apply, quota / 2), none);
+        apply_set_store_bytes(w.apply, quota);
+        assert_true(apply_quota_has_room(w.apply, 0));
+        for (int compacting = 1; compacting >= 0; compacting--) {
+            apply_set_compacting(w.apply, compacting);
+            assert_int_equal(apply_quota_has_room(w.apply, 1), none || compacting);
+        }
+        world_close(&w);
+    }
+}
+
+static void test_every_request_has_its_kind(void **state)
+{
+    const ProtobufCMessageDescriptor *d = &etcdserverpb__internal_raft_request__descriptor;
+    for (size_t kind = 0; kind < apply_kind_count(); kind++)
+        assert_non_null(protobuf_c_message_descriptor_get_field_by_name(d, apply_kind_name(kind)));
+    assert_string_equal(apply_kind_name(apply_kind_count() - 1), "auth_role_list");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -633,6 +670,8 @@ int main(void)
         cmocka_unit_test(test_replay_still_refuses_what_cannot_be),
         cmocka_unit_test(test_a_removed_member_stops_again_on_replay),
         cmocka_unit_test(test_both_ways_to_decode_a_put_agree),
+        cmocka_unit_test(test_the_quota_counts_the_store_and_the_runs),
+        cmocka_unit_test(test_every_request_has_its_kind),
     };
     return cmocka_run_group_tests_name("apply: entries", tests, NULL, NULL);
 }

@@ -1,7 +1,14 @@
-/* The n-th allocation fails: the entry ends the process and nothing of it is sealed. */
+/* An allocation or a read fails: the entry ends the process and nothing of it is sealed. */
+#include "apply/pause.h"
 #include "apply_fixture.h"
 
-enum { ENTRIES_MAX = 16 };
+#define NEW(type, name, ...) (&(type){PB_BASE(name), __VA_ARGS__})
+#define ADD(...)                                                                                   \
+    script_add(                                                                                    \
+        w, s,                                                                                      \
+        NEW(Etcdserverpb__InternalRaftRequest, etcdserverpb__internal_raft_request, __VA_ARGS__))
+
+enum { ENTRIES_MAX = 32 };
 
 struct script {
     struct apply_entry entries[ENTRIES_MAX];
@@ -67,6 +74,43 @@ static void script_conf(struct world *w, struct script *s)
     buf_deinit(&out);
 }
 
+static void script_cluster(struct world *w, struct script *s)
+{
+    ADD(.cluster_version_set = NEW(Membershippb__ClusterVersionSetRequest,
+                                   membershippb__cluster_version_set_request, (char[]){"3.7.0"}));
+    ADD(.downgrade_info_set = NEW(Membershippb__DowngradeInfoSetRequest,
+                                  membershippb__downgrade_info_set_request, .enabled = false));
+    ADD(.cluster_member_attr_set = NEW(Membershippb__ClusterMemberAttrSetRequest,
+                                       membershippb__cluster_member_attr_set_request, SELF));
+    for (int action = 2; action >= 0; action--) {
+        ADD(.alarm = NEW(Etcdserverpb__AlarmRequest, etcdserverpb__alarm_request,
+                         (Etcdserverpb__AlarmRequest__AlarmAction)action, 5,
+                         ETCDSERVERPB__ALARM_TYPE__NOSPACE));
+    }
+}
+
+/* Nesting beyond a walk's first levels, views of their own, and a sort. */
+static void script_reads(struct world *w, struct script *s)
+{
+    txn_request *t = txn_new(&w->a);
+    Etcdserverpb__RangeRequest *old = range_of(&w->a, "a", "0");
+    Etcdserverpb__PutRequest *kept = put_of(&w->a, "key0", "");
+    old->revision = 5;
+    old->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+    kept->ignore_value = kept->prev_kv = true;
+    txn_success(&w->a, t, op_put(&w->a, kept));
+    txn_success(&w->a, t, op_range(&w->a, old));
+    for (int depth = 0; depth < 9; depth++) {
+        txn_request *outer = txn_new(&w->a);
+        txn_success(&w->a, outer, op_txn(&w->a, t));
+        t = outer;
+    }
+    ADD(.txn = t);
+    ADD(.range = old);
+    ADD(.compaction =
+            NEW(Etcdserverpb__CompactionRequest, etcdserverpb__compaction_request, .revision = 5));
+}
+
 /* One entry at least of each kind that allocates. */
 static void script_write(struct world *w, struct script *s)
 {
@@ -79,13 +123,8 @@ static void script_write(struct world *w, struct script *s)
     }
     script_leases(w, s);
     script_txn(w, s);
-    REQUEST(r);
-    Etcdserverpb__AlarmRequest a = ETCDSERVERPB__ALARM_REQUEST__INIT;
-    a.action = ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE;
-    a.memberid = 5;
-    a.alarm = ETCDSERVERPB__ALARM_TYPE__NOSPACE;
-    r.alarm = &a;
-    script_add(w, s, &r);
+    script_reads(w, s);
+    script_cluster(w, s);
     script_conf(w, s);
 }
 
@@ -114,11 +153,12 @@ static void script_prepare(struct world *w, struct script *s)
     }
 }
 
-static bool check_one(const struct script *s, size_t fail_at)
+static bool check_one(const struct script *s, size_t fail_at, bool nobody_waits)
 {
     struct world w;
     world_open(&w);
     w.budget = 3;
+    w.nobody_waits = nobody_waits;
     w.heap.fail_at = w.heap.allocation_count + fail_at;
     enum apply_state state = script_run(&w, s);
     bool failed = w.heap.failure_count > 0;
@@ -128,7 +168,12 @@ static bool check_one(const struct script *s, size_t fail_at)
     assert_int_equal(mvcc_applied_index(w.m), sealed);
     assert_int_equal(apply_index(w.apply), sealed);
     assert_int_equal(mvcc_revision(w.m), s->revisions[sealed]);
-    if (failed) assert_null(w.out.result);
+    if (failed) {
+        assert_null(w.out.result);
+        assert_false(w.out.damaged);
+        assert_false(mvcc__pins_taken(w.m));
+        assert_non_null(strstr(w.out.fatal, err_text(E_NOMEM)));
+    }
     world_close(&w);
     return failed;
 }
@@ -138,12 +183,13 @@ static void test_no_failed_allocation_refuses_an_entry(void **state)
     struct world clean;
     struct script s = {.count = 0};
     script_prepare(&clean, &s);
-    size_t n = 0;
-    while (check_one(&s, n + 1)) {
-        n++;
+    for (int nobody_waits = 0; nobody_waits < 2; nobody_waits++) {
+        size_t n = 0;
+        while (check_one(&s, n + 1, nobody_waits)) {
+            n++;
+        }
+        assert_true(n > (nobody_waits ? 20 : 40));
     }
-    print_message("allocations failed one after the other: %zu\n", n);
-    assert_true(n > 40);
     world_close(&clean);
 }
 
@@ -155,7 +201,7 @@ static void start_with_failures(struct test_heap *h, void *arg)
     struct apply_start start = {
         .conf_state_json = bytes_str("{\"voters\":[1],\"auto_leave\":false}")};
     int rc = apply_new(&c, &start, &a, &em);
-    assert_true(rc == 0 || rc == E_NOMEM);
+    assert_int_equal(rc, h->failure_count > 0 ? E_NOMEM : 0);
     if (rc == 0) apply_free(a);
 }
 
@@ -164,11 +210,92 @@ static void test_birth_without_memory(void **state)
     assert_true(test_heap_every_failure(start_with_failures, NULL) >= 3);
 }
 
+static void test_a_read_without_memory_holds_nothing(void **state)
+{
+    struct world w;
+    world_open(&w);
+    put(&w, "a", "1");
+    put(&w, "b", "2");
+    txn_request *t = txn_new(&w.a);
+    txn_compare(&w.a, t, compare_new(&w.a, "a", "0"));
+    for (int64_t revision = 0; revision < 4; revision += 2) {
+        txn_failure(&w.a, t, op_range(&w.a, range_of(&w.a, "a", "0")));
+        t->failure[t->n_failure - 1]->request_range->revision = revision;
+    }
+    for (size_t n = 1, failed = true; failed; n++) {
+        struct apply_read *r = NULL;
+        w.heap.fail_at = w.heap.allocation_count + n;
+        int rc = apply_read_new(&w.heap.alloc, w.m, t, &r);
+        if (rc == 0) rc = apply_read_step(r, &(uint32_t){UINT32_MAX}, NULL);
+        failed = w.heap.allocation_count >= w.heap.fail_at;
+        assert_int_equal(rc, failed ? E_NOMEM : 0);
+        apply_read_free(r);
+        assert_false(mvcc__pins_taken(w.m));
+    }
+    world_close(&w);
+}
+
+/* ---- rows that cannot be read ---- */
+
+static int read_error;
+
+/* Without an error, the row is there but does not parse. */
+static int get_bad_row(struct backend_read *r, enum table t, struct bytes key, struct bytes *value)
+{
+    *value = bytes_str("\x0a");
+    return read_error;
+}
+
+enum reader { KEEPS_VALUE, COMPARES_VALUE, COMPARES_LEASES, SORTS, READERS };
+
+static txn_request *txn_that_reads(struct world *w, enum reader reader)
+{
+    txn_request *t = txn_new(&w->a);
+    Etcdserverpb__PutRequest *p = put_of(&w->a, "a", "");
+    Etcdserverpb__RangeRequest *r = range_of(&w->a, "a", "0");
+    compare_request *c = compare_new(&w->a, "a", reader == COMPARES_LEASES ? "0" : "");
+    p->ignore_value = p->prev_kv = reader == KEEPS_VALUE;
+    if (reader == SORTS) r->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+    if (reader == COMPARES_VALUE) c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+    if (reader == COMPARES_LEASES) c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__LEASE;
+    txn_compare(&w->a, t, c);
+    c->result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__GREATER;
+    txn_success(&w->a, t, op_range(&w->a, r));
+    txn_success(&w->a, t, op_put(&w->a, p));
+    return t;
+}
+
+static void test_only_a_damaged_row_lets_an_entry_wait_for_another_store(void **state)
+{
+    static const int ERRORS[] = {E_CORRUPT, E_IO, 0};
+    for (size_t i = 0; i < READERS * sizeof ERRORS / sizeof *ERRORS; i++) {
+        struct world w;
+        world_open(&w);
+        put(&w, "a", "1");
+        put(&w, "b", "2");
+        world_commit(&w);
+        w.store.face.get = get_bad_row;
+        read_error = ERRORS[i / READERS];
+        assert_int_equal(feed_txn(&w, txn_that_reads(&w, (enum reader)(i % READERS))), APPLY_FATAL);
+        assert_int_equal(w.out.damaged, read_error != E_IO);
+        assert_int_equal(mvcc_revision(w.m), 3);
+        assert_int_equal(apply_pause(w.apply), APPLY_PAUSE_NONE);
+        if (read_error == 0 && i % READERS == KEEPS_VALUE) {
+            assert_string_equal(
+                w.out.fatal,
+                "cannot apply entry 3 of term 1: the row at revision 2 does not parse");
+        }
+        world_close(&w);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_no_failed_allocation_refuses_an_entry),
         cmocka_unit_test(test_birth_without_memory),
+        cmocka_unit_test(test_a_read_without_memory_holds_nothing),
+        cmocka_unit_test(test_only_a_damaged_row_lets_an_entry_wait_for_another_store),
     };
     return cmocka_run_group_tests_name("apply: faults", tests, NULL, NULL);
 }
