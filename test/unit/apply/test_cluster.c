@@ -1,5 +1,7 @@
 /* Entries about the cluster, changes of its members, and entries that end the process. */
+#include "apply/pause.h"
 #include "apply_fixture.h"
+#include "log_lines.h"
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
@@ -122,9 +124,12 @@ static void refused(struct world *w, int type, uint64_t node, const char *contex
     uint32_t budget = 10;
     assert_int_equal(apply_step(w->apply, 0, &budget, &w->out), APPLY_CONF);
     assert_int_equal(w->out.conf.node_id, 0);
+    assert_int_equal(apply_pause(w->apply), APPLY_PAUSE_CONF);
     apply_conf_done(w->apply, &w->conf);
+    assert_int_equal(apply_pause(w->apply), APPLY_PAUSE_CONF);
     assert_int_equal(apply_step(w->apply, 0, &budget, &w->out), APPLY_DONE);
     assert_int_equal(w->out.request_id, 99);
+    assert_int_equal(w->out.kind, -1);
     assert_int_equal(w->out.result->error, error);
     assert_null(w->out.result->members);
     assert_int_equal(w->out.peer_action, APPLY_PEER_NONE);
@@ -165,11 +170,16 @@ static void test_invalid_changes_are_refused_in_order(void **state)
 
 static void test_conf_state_is_written_when_it_changes(void **state)
 {
+    static struct log_lines said;
     struct world w;
-    world_open(&w);
+    world_init(&w);
+    log_lines_init(&said);
+    w.log = &said.face;
+    assert_int_equal(world_start(&w), 0);
     uint64_t self[] = {SELF};
     w.conf = (struct pb_conf_state){.voters = {self, 1}};
     refused(&w, PB_REMOVE_NODE, 0xb2, "", E_MEMBER_NOT_FOUND);
+    assert_non_null(strstr(said.text, "warn: refused a conf change member-id=b2 error="));
     world_commit(&w);
     assert_span(store_value(&w.store, TABLE_META, "confState"),
                 "{\"voters\":[161],\"auto_leave\":false}");
@@ -235,6 +245,81 @@ static void test_reads_of_users_leave_no_trace(void **state)
     world_close(&w);
 }
 
+static void test_the_end_of_a_bad_peer_url_forces_a_snapshot(void **state)
+{
+    struct world w;
+    world_open(&w);
+    assert_int_equal(conf(&w, PB_ADD_NODE, 0xb2, "{\"id\":178,\"peerURLs\":[\" http://b:1\"]}"),
+                     APPLY_DONE);
+    assert_false(w.out.force_snapshot);
+    for (int was_bad = 1; was_bad >= 0; was_bad--) {
+        assert_int_equal(conf(&w, PB_UPDATE_NODE, 0xb2,
+                              was_bad ? B_JSON : "{\"id\":178,\"peerURLs\":[\"http://c:1\"]}"),
+                         APPLY_DONE);
+        assert_int_equal(w.out.peer_action, APPLY_PEER_UPDATE);
+        assert_int_equal(w.out.force_snapshot, was_bad);
+    }
+    world_close(&w);
+}
+
+/* As after a snapshot that holds the present tables, and the entries up to `index`. */
+static void restart_at(struct world *w, uint64_t index)
+{
+    const struct apply_start start = {.consistent_index = index,
+                                      .consistent_term = 1,
+                                      .conf_state_json = bytes_str("{}"),
+                                      .members = apply_members(w->apply),
+                                      .alarms = apply_alarms(w->apply),
+                                      .auth = apply_auth(w->apply)};
+    w->heap.fail_at = w->heap.allocation_count + 1;
+    assert_int_equal(apply_restart(w->apply, &start), E_NOMEM);
+    assert_int_equal(apply_restart(w->apply, &start), 0);
+}
+
+static void test_a_replayed_change_names_only_peers_that_the_table_confirms(void **state)
+{
+    static const struct {
+        uint64_t id;
+        int type;
+        enum apply_peer_action action;
+    } ROWS[] = {
+        {0xb2, PB_ADD_NODE, APPLY_PEER_ADD},       {0xb2, PB_UPDATE_NODE, APPLY_PEER_UPDATE},
+        {0xb2, PB_REMOVE_NODE, APPLY_PEER_NONE},   {0xc3, PB_ADD_NODE, APPLY_PEER_NONE},
+        {0xc3, PB_REMOVE_NODE, APPLY_PEER_REMOVE}, {0xd4, PB_REMOVE_NODE, APPLY_PEER_NONE}};
+    struct world w;
+    world_open(&w);
+    assert_int_equal(conf(&w, PB_ADD_NODE, 0xb2, B_JSON), APPLY_DONE);
+    assert_int_equal(conf(&w, PB_ADD_NODE, 0xc3, "{\"id\":195,\"peerURLs\":[\"http://c:1\"]}"),
+                     APPLY_DONE);
+    assert_int_equal(conf(&w, PB_REMOVE_NODE, 0xc3, ""), APPLY_DONE);
+    assert_int_equal(set_attributes(&w, 0xc3), APPLY_DONE);
+    assert_false(w.out.members_changed);
+    restart_at(&w, 99);
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        assert_int_equal(conf(&w, ROWS[i].type, ROWS[i].id, ""), APPLY_DONE);
+        assert_int_equal(w.out.peer_action, ROWS[i].action);
+    }
+    assert_int_equal(set_attributes(&w, 0xc3), APPLY_DONE);
+    world_close(&w);
+}
+
+static void test_after_a_restart_a_fatal_entry_has_its_own_message(void **state)
+{
+    struct world w;
+    world_open(&w);
+    assert_int_equal(feed_typed(&w, 7, BYTES_EMPTY), APPLY_FATAL);
+    apply_abandon(w.apply);
+    restart_at(&w, 99);
+    assert_int_equal(feed_typed(&w, 8, BYTES_EMPTY), APPLY_FATAL);
+    assert_string_equal(w.out.fatal, "cannot apply entry 2 of term 1: its type 8 is unknown");
+    apply_abandon(w.apply);
+    restart_at(&w, 2);
+    w.heap.fail_at = w.heap.allocation_count + 1;
+    assert_int_equal(feed_put(&w, put_of(&w.a, "k", "v")), APPLY_FATAL);
+    assert_string_equal(w.out.fatal, "cannot apply entry 3 of term 1: out of memory");
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -248,6 +333,9 @@ int main(void)
         cmocka_unit_test(test_an_impossible_conf_change_is_fatal),
         cmocka_unit_test(test_fatal_entries),
         cmocka_unit_test(test_reads_of_users_leave_no_trace),
+        cmocka_unit_test(test_the_end_of_a_bad_peer_url_forces_a_snapshot),
+        cmocka_unit_test(test_a_replayed_change_names_only_peers_that_the_table_confirms),
+        cmocka_unit_test(test_after_a_restart_a_fatal_entry_has_its_own_message),
     };
     return cmocka_run_group_tests_name("apply cluster", tests, NULL, NULL);
 }

@@ -362,6 +362,36 @@ static void test_no_deletion_costs_more_than_the_bound(void **state)
     assert_in_range(apply_deletion_bytes_max(w.m) - of_keys, all.bytes, 2 * all.bytes);
 }
 
+/* Adds more keys than two steps through the index visit. */
+static int64_t put_many(void)
+{
+    const int count = 2 * MVCC_SLICE_KEYS + 1;
+    for (int i = 0; i < count; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "k%04d", i);
+        put(&w, key, "v");
+    }
+    return count;
+}
+
+static void test_a_long_range_is_measured_and_probed_in_steps(void **state)
+{
+    const int64_t count = put_many();
+    const txn_request *t = TXN(delete_op("k", "l", true));
+    struct apply_deletion_cost cost = {0};
+    assert_int_equal(measure(t, 2, &cost), E_AGAIN);
+    assert_int_equal(cost.keys, 0);
+    INSIST(measure(t, 3, &cost));
+    assert_int_equal(cost.keys, count);
+    /* Each step but the last counts as 32 rows. */
+    struct apply_probe p = {w.m, &w.heap.alloc, true, .rows_left = 9999, .bytes_left = 99999};
+    assert_int_equal(apply_probe(&p, &t->base), 0);
+    assert_int_equal(9999 - p.rows_left, count + 2 * (int64_t)32);
+    p.rows_left = MVCC_SLICE_KEYS + 32;
+    assert_int_equal(apply_probe(&p, &t->base), E_AGAIN);
+    assert_int_equal(p.rows_left, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -385,6 +415,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_every_compare_and_every_op_of_a_transaction_counts,
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_no_deletion_costs_more_than_the_bound, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_a_long_range_is_measured_and_probed_in_steps, set_up,
                                         tear_down),
     };
     return cmocka_run_group_tests_name("apply: estimates", tests, NULL, NULL);

@@ -491,6 +491,38 @@ static void test_a_step_reads_one_long_value(void **state)
     world_close(&w);
 }
 
+static void test_a_range_of_several_slices_has_all_its_rows(void **state)
+{
+    enum { ROWS = 2 * MVCC_SLICE_KEYS + 1 };
+    struct world w;
+    char key[16];
+    world_open(&w);
+    for (int i = 0; i < ROWS; i++) {
+        (void)snprintf(key, sizeof key, "k%04d", i);
+        put(&w, key, "v");
+    }
+    txn_request *t = txn_new(&w.a);
+    compare_request *c = compare_new(&w.a, "k", "l");
+    c->result = ETCDSERVERPB__COMPARE__COMPARE_RESULT__LESS;
+    c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
+    c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
+    c->mod_revision = ROWS + 1; /* which only the last row reaches */
+    txn_compare(&w.a, t, c);
+    Etcdserverpb__RangeRequest *r = range_of(&w.a, "k", "l");
+    txn_failure(&w.a, t, op_range(&w.a, r));
+    for (int sliced = 0; sliced < 2; sliced++) {
+        /* Values outside the enums mean their defaults. */
+        r->sort_order = (Etcdserverpb__RangeRequest__SortOrder)(sliced ? -1 : 3);
+        r->sort_target = (Etcdserverpb__RangeRequest__SortTarget)(sliced ? 5 : -1);
+        w.budget = sliced ? 20 : UINT32_MAX;
+        assert_int_equal(feed_txn(&w, t), APPLY_DONE);
+        assert_int_equal(w.out.result->ops[1].row_count, ROWS);
+        for (size_t i = 0; i < ROWS; i++)
+            assert_int_equal(w.out.result->ops[1].rows[i].mod, i + 2);
+    }
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -504,6 +536,7 @@ int main(void)
         cmocka_unit_test(test_deep_nesting),
         cmocka_unit_test(test_a_result_outlives_a_compaction),
         cmocka_unit_test(test_keys_only_says_what_to_leave_out),
+        cmocka_unit_test(test_a_range_of_several_slices_has_all_its_rows),
     };
     return cmocka_run_group_tests_name("apply: txn", tests, NULL, NULL);
 }
