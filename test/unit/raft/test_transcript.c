@@ -1,204 +1,7 @@
 /* One member is given inputs that the network of net.h seldom or never makes. transcript.txt has
- * each input, and after it the whole response: the result, the log lines and the obligations. */
-#include "base/err.h"
-#include "log_lines.h"
-#include "raft/raft.h"
-#include "test_heap.h"
-
-#define SAY(...) log_lines_add(&said, __VA_ARGS__)
-/* Makes a call of raft, and does all that follows from it. */
-#define DO(call)   (SAY("> %s\n", #call), finish(call))
-#define TELL(call) (SAY("> %s\n", #call), (call), finish(0))
-#define MSG(kind, ...)                                                                             \
-    (SAY("> %s %s\n", #kind, #__VA_ARGS__),                                                        \
-     finish(raft_step(r, &(struct raft_message){RAFT_MSG_##kind, .to = 1, __VA_ARGS__})))
-#define BYTES(literal) bytes_of(literal, sizeof(literal) - 1)
-
-enum { WRITES_MAX = 4 };
-
-static struct test_heap heap;
-static struct log_lines said;
-static struct errmsg em;
-static struct raft *r;
-static struct raft_load last_load;
-static struct raft_persist writes[WRITES_MAX];
-static size_t write_count;
-static bool disk_waits, apply_waits;
-
-static void say_message(const struct raft_message *m)
-{
-    SAY("send %s to %d: term %d, log %d/%d, commit %d", raft_message_name(m->type), (int)m->to,
-        (int)m->term, (int)m->log_term, (int)m->index, (int)m->commit);
-    if (m->entry_count > 0) SAY(", %zu entries", m->entry_count);
-    if (m->reject) SAY(", rejected with hint %d", (int)m->reject_hint);
-    if (m->context_len > 0) SAY(", context of %d", m->context_len);
-    if (m->snapshot != NULL) SAY(", snapshot %d", (int)m->snapshot->meta.index);
-    SAY("\n");
-}
-
-static void take_write(struct raft_persist *p)
-{
-    const struct raft_hard_state s = p->hard_state;
-    if (p->must_sync) {
-        SAY("sync %zu entries%s, state %d/%d/%d\n", p->entry_count,
-            p->snapshot != NULL ? " and a snapshot" : "", (int)s.term, (int)s.vote, (int)s.commit);
-    }
-    assert_true(write_count < WRITES_MAX);
-    writes[write_count++] = (struct raft_persist){.acks = p->acks, .ack_count = p->ack_count};
-    p->acks = NULL;
-    p->ack_count = 0;
-}
-
-static void apply(const struct raft_entry *e)
-{
-    struct raft_conf_change cc;
-    struct raft_conf_state conf;
-    if (raft_conf_change_decode(e, &cc) == 0 && raft_apply_conf_change(r, &cc, &conf, &em) < 0)
-        SAY("refused: %s\n", em.text);
-    assert_int_equal(raft_applied(r, e->index), 0);
-}
-
-static void perform(struct raft_obligation *o)
-{
-    switch (o->kind) {
-    case RAFT_SEND: say_message(&o->u.message); break;
-    case RAFT_PERSIST: take_write(&o->u.persist); break;
-    case RAFT_READ_OK: SAY("read at %d\n", (int)o->u.read.index); break;
-    case RAFT_LOAD:
-        last_load = o->u.load;
-        SAY("load %d to %d for %d\n", (int)last_load.lo, (int)last_load.hi, (int)last_load.to);
-        break;
-    case RAFT_APPLY:
-        SAY("apply %zu from %d\n", o->u.apply.entry_count, (int)o->u.apply.entries->index);
-        for (size_t i = 0; i < o->u.apply.entry_count && !apply_waits; i++)
-            apply(&o->u.apply.entries[i]);
-        break;
-    }
-    raft_obligation_deinit(o, &heap.alloc);
-}
-
-static void finish(int rc)
-{
-    struct raft_obligation o;
-    if (rc != 0) SAY("%s\n", err_symbol(rc));
-    while (raft_has_work(r) || (write_count > 0 && !disk_waits)) {
-        while (raft_take(r, &o) > 0)
-            perform(&o);
-        for (size_t i = 0; i < write_count && !disk_waits; i++)
-            assert_int_equal(raft_persisted(r, writes[i].acks, writes[i].ack_count), 0);
-        if (!disk_waits) write_count = 0;
-    }
-}
-
-static void end(void)
-{
-    for (; write_count > 0; write_count--)
-        raft_messages_free(&heap.alloc, writes[write_count - 1].acks,
-                           writes[write_count - 1].ack_count);
-    raft_free(r);
-    r = NULL;
-    test_heap_check_empty(&heap);
-}
-
-/* Member 1 of the voters 1 to 3 and the learner 4. It is in term 2, and its log has the terms 1 and
- * 2, of which it has applied the first. */
-static void begin(const char *scene, struct raft_opts opts)
-{
-    static const struct raft_entry LOG[] = {{.term = 1, .index = 1}, {.term = 2, .index = 2}};
-    const struct raft_restored in = {.hard_state = {2, 0, 1},
-                                     .snapshot.conf = {.voters = {1, 2, 3},
-                                                       .voter_count = 3,
-                                                       .learners = {4},
-                                                       .learner_count = 1},
-                                     .entries = LOG,
-                                     .entry_count = 2,
-                                     .applied = 1};
-    end();
-    opts.id = 1;
-    opts.election_tick = 3;
-    opts.heartbeat_tick = 2;
-    opts.inflight_count_max = 2;
-    opts.message_bytes_max = 100;
-    opts.alloc = &heap.alloc;
-    opts.log = &said.face;
-    disk_waits = apply_waits = false;
-    const size_t before = said.len;
-    assert_int_equal(raft_new(&opts, &in, &r, &em), 0);
-    if (before > 0) said.len = before; /* the first scene shows the start */
-    SAY("\n== %s\n", scene);
-}
-
-/* The same as the leader of term 3. Member 2 has acknowledged its first entry, at index 3. */
-static void lead(const char *scene, struct raft_opts opts)
-{
-    begin(scene, opts);
-    const size_t before = said.len;
-    DO(raft_campaign(r));
-    MSG(VOTE_RESP, .from = 2, .term = 3);
-    MSG(APP_RESP, .from = 2, .term = 3, .index = 3);
-    said.len = before;
-}
-
-static int propose(enum raft_entry_type type, struct bytes data)
-{
-    const struct raft_entry e = {.type = type, .data = rcbuf_copy(&heap.alloc, data)};
-    const int rc = raft_propose(r, &e, 1);
-    rcbuf_unref(e.data);
-    return rc;
-}
-
-static int put(const char *value)
-{
-    return propose(RAFT_ENTRY_NORMAL, bytes_str(value));
-}
-
-static int read_index(void)
-{
-    struct rcbuf *context = rcbuf_copy(&heap.alloc, bytes_str("r"));
-    const int rc = raft_read_index(r, context);
-    rcbuf_unref(context);
-    return rc;
-}
-
-static int ticks(int count)
-{
-    for (; count > 0; count--)
-        assert_int_equal(raft_tick(r), 0);
-    return 0;
-}
-
-static struct raft_entry *entry(raft_term term, raft_index index)
-{
-    static struct raft_entry e;
-    e = (struct raft_entry){.term = term, .index = index};
-    return &e;
-}
-
-/* Its voters are `first` and the next two. */
-static struct raft_snapshot *snapshot(raft_term term, raft_index index, raft_id first)
-{
-    static struct raft_snapshot s;
-    s.meta = (struct raft_snapshot_meta){
-        index, term, {.voters = {first, first + 1, first + 2}, .voter_count = 3}};
-    return &s;
-}
-
-static int loaded(const struct raft_entry *entries, size_t count)
-{
-    struct raft_entry *copy = NULL;
-    assert_int_equal(raft_entries_copy(&heap.alloc, entries, count, &copy), 0);
-    return raft_loaded(r, &last_load, 0, copy, count);
-}
-
-static void say_state(void)
-{
-    struct raft_status st;
-    raft_status(r, &st);
-    SAY("state %d, leader %d, transferee %d, may change %d, applies a change %d\n", st.state,
-        (int)st.lead, (int)st.transferee, raft_may_change_conf(r), raft_applies_conf(r));
-}
-
-/* ---- scenes ---- */
+ * each input, and after it the whole response: the result, the log lines, the obligations, and
+ * what has changed. */
+#include "scene.h"
 
 static void elections(void)
 {
@@ -233,7 +36,7 @@ static void following(void)
 {
     begin("a follower", (struct raft_opts){0});
     DO(put("a"));
-    DO(read_index());
+    DO(raft_read_index(r, blob));
     DO(raft_transfer_leader(r, 3));
     MSG(APP, .from = 2, .term = 3, .log_term = 3, .index = 2);
     MSG(APP, .from = 2, .term = 3, .log_term = 1, .index = 1, .entries = entry(3, 2),
@@ -252,7 +55,6 @@ static void following(void)
     MSG(HEARTBEAT, .from = 2, .term = 2);
     DO(put("a"));
     DO(raft_forget_leader(r));
-    TELL(say_state());
 }
 
 static void slow_disk(void)
@@ -274,12 +76,11 @@ static void received_snapshots(void)
     MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(1, 1, 1));
     MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 2, 1));
     MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 9, 5));
-    heap.fail_at = heap.allocation_count + 1;
-    MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 9, 1));
-    heap.fail_at = 0;
-    assert_int_equal(raft_step(r, &(struct raft_message){RAFT_MSG_SNAP, 1, 2, 2,
-                                                         .snapshot = snapshot(2, 10, 1)}),
-                     0);
+    struct raft_snapshot twice = *snapshot(2, 9, 1);
+    twice.meta.conf.voters[2] = 2;
+    MSG(SNAP, .from = 2, .term = 2, .snapshot = &twice);
+    assert_int_equal(
+        step(&(struct raft_message){RAFT_MSG_SNAP, 1, 2, 2, .snapshot = snapshot(2, 10, 1)}), 0);
     MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 11, 1));
     DO(raft_replace_conf(r, &(struct raft_conf_state){.learners = {1}, .learner_count = 1}, &em));
     DO(raft_campaign(r));
@@ -298,7 +99,7 @@ static void catching_up(void)
     MSG(APP_RESP, .from = 3, .term = 3, .index = 2, .reject = true);
     DO(raft_loaded(r, &last_load, E_IO, NULL, 0));
     TELL(raft_compact(r, 2));
-    DO(raft_set_snapshot(r, 3, raft_conf(r), NULL));
+    DO(raft_set_snapshot(r, 3, raft_conf(r), blob));
     MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
     TELL(raft_report_snapshot(r, 3, false));
     MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
@@ -326,9 +127,7 @@ static void transfers(void)
     DO(raft_transfer_leader(r, 3));
     MSG(APP_RESP, .from = 3, .term = 3, .index = 3);
     DO(ticks(2));
-    TELL(say_state());
     DO(ticks(1));
-    TELL(say_state());
     DO(put("ab"));
     DO(put("c"));
     DO(raft_step_down(r, 2));
@@ -344,10 +143,8 @@ static void changes(void)
     DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, BYTES_EMPTY));
     DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, JOINT));
     DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, JOINT));
-    TELL(say_state());
     MSG(APP_RESP, .from = 2, .term = 3, .index = 6);
     MSG(APP_RESP, .from = 2, .term = 3, .index = 7);
-    TELL(say_state());
     lead("a joint configuration that is left explicitly", (struct raft_opts){0});
     DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, BYTES("\x08\x02\x12\x04\x08\x00\x10\x04")));
     MSG(APP_RESP, .from = 2, .term = 3, .index = 4);
@@ -357,7 +154,6 @@ static void changes(void)
     DO(propose(RAFT_ENTRY_CONF_CHANGE, REMOVAL));
     apply_waits = true;
     MSG(APP_RESP, .from = 2, .term = 3, .index = 4);
-    TELL(say_state());
     TELL(apply(raft_entries(r, 4, 5)));
     lead("a change is not applied yet", (struct raft_opts){0});
     DO(propose(RAFT_ENTRY_CONF_CHANGE, REMOVAL));
@@ -366,19 +162,312 @@ static void changes(void)
     DO(raft_campaign(r));
 }
 
+/* Responses to the leader of term 3, and a proposal of a ConfChange. */
+#define ACK(id, at) MSG(APP_RESP, .from = id, .term = 3, .index = at)
+#define REJECT(id, at, hint)                                                                       \
+    MSG(APP_RESP, .from = id, .term = 3, .index = at, .reject = true, .reject_hint = hint)
+#define ECHO(id, token)                                                                            \
+    MSG(HEARTBEAT_RESP, .from = id, .term = 3, .context_len = 8, .context = {token})
+#define CHANGE(literal) DO(propose(RAFT_ENTRY_CONF_CHANGE, BYTES(literal)))
+
+static void votes(void)
+{
+    begin("a campaign is lost", (struct raft_opts){.pre_vote = true});
+    MSG(HEARTBEAT, .from = 2, .term = 2);
+    MSG(VOTE, .from = 3, .term = 2, .log_term = 2, .index = 2);
+    MSG(PRE_VOTE, .from = 3, .term = 2, .log_term = 2, .index = 2);
+    MSG(PRE_VOTE, .from = 3, .term = 3, .log_term = 2, .index = 2);
+    MSG(APP, .from = 3, .term = 1);
+    DO(raft_campaign(r));
+    DO(raft_read_index(r, blob));
+    MSG(VOTE_RESP, .from = 2, .term = 2);
+    MSG(PRE_VOTE_RESP, .from = 2, .term = 2, .reject = true);
+    MSG(PRE_VOTE_RESP, .from = 2, .term = 3);
+    MSG(PRE_VOTE_RESP, .from = 3, .term = 2, .reject = true);
+    DO(raft_campaign(r));
+    MSG(PRE_VOTE_RESP, .from = 3, .term = 5, .reject = true);
+    MSG(TIMEOUT_NOW, .from = 2, .term = 5);
+    DO(raft_read_index(r, blob));
+    MSG(SNAP, .from = 3, .term = 7, .snapshot = snapshot(1, 1, 1));
+
+    begin("with upstream's votes", (struct raft_opts){.upstream_votes = true});
+    MSG(VOTE, .from = 3, .term = 1);
+    MSG(HEARTBEAT, .from = 3, .term = 1);
+    DO(raft_campaign(r));
+    MSG(VOTE_RESP, .from = 2, .term = 3);
+    ACK(2, 0);
+}
+
+static void reads(void)
+{
+    begin("reads at a leader", (struct raft_opts){0});
+    DO(raft_campaign(r));
+    MSG(VOTE_RESP, .from = 2, .term = 3);
+    DO(raft_read_index(r, blob));
+    MSG(READ_INDEX, .from = 3, .entries = entry(0, 0), .entry_count = 1);
+    ACK(2, 3);
+    ECHO(4, 2);
+    ECHO(2, 1);
+    DO(ticks(2));
+    ECHO(2, 9);
+    DO(ticks(2));
+    DO(raft_read_index(r, blob));
+    DO(raft_step_down(r, 2));
+    DO(raft_campaign(r));
+    MSG(VOTE_RESP, .from = 2, .term = 4);
+    DO(raft_read_index(r, blob));
+    DO(raft_step_down(r, 2));
+    DO(raft_campaign(r));
+    MSG(VOTE_RESP, .from = 2, .term = 5);
+    MSG(APP_RESP, .from = 2, .term = 5, .index = 5);
+    DO(raft_read_index(r, blob));
+    MSG(HEARTBEAT_RESP, .from = 3, .term = 5, .context_len = 8);
+
+    lead("reads under a lease",
+         (struct raft_opts){.check_quorum = true, .lease_based_reads = true});
+    DO(raft_read_index(r, blob));
+    begin("reads at a follower", (struct raft_opts){0});
+    MSG(HEARTBEAT, .from = 2, .term = 2, .context_len = 8, .context = {7});
+    DO(raft_read_index(r, blob));
+    MSG(READ_INDEX_RESP, .from = 2, .term = 2, .index = 7, .entries = entry(0, 0),
+        .entry_count = 1);
+    MSG(PROP, .from = 3, .entries = entry(0, 0), .entry_count = 1);
+}
+
+static void windows(void)
+{
+    lead("a window of two appends", (struct raft_opts){.message_bytes_max = 14});
+    for (int i = 0; i < 5; i++)
+        DO(put("a"));
+    MSG(HEARTBEAT_RESP, .from = 2, .term = 3);
+    REJECT(2, 3, 0);
+    ACK(2, 4);
+    ACK(2, 4);
+    REJECT(2, 7, 5);
+    ACK(2, 4);
+    ACK(2, 8);
+    REJECT(3, 1, 0);
+    MSG(APP_RESP, .from = 3, .term = 3, .index = 2, .reject = true, .reject_hint = 2,
+        .log_term = 1);
+    ACK(3, 3);
+    ACK(3, 8);
+    TELL(raft_report_unreachable(r, 3));
+    MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+    MSG(HEARTBEAT_RESP, .from = 2, .term = 3);
+    ACK(3, 7);
+    ACK(3, 8);
+    DO(raft_transfer_leader(r, 4));
+
+    lead("a window of one byte", (struct raft_opts){.inflight_bytes_max = 1});
+    DO(raft_propose(r, &(struct raft_entry){0}, 1));
+    ACK(2, 4);
+    DO(put("a"));
+    MSG(HEARTBEAT_RESP, .from = 2, .term = 3);
+}
+
+/* The leader has the entries 1 to 8 only in storage, and member 3 has asked for all of them. */
+static void lead_with_storage(const char *scene, struct raft_opts opts)
+{
+    lead(scene, opts);
+    const size_t before = said.len;
+    for (int i = 0; i < 5; i++)
+        DO(put("b"));
+    ACK(2, 8);
+    TELL(raft_evict(r, 8));
+    said.len = before;
+    REJECT(3, 2, 0);
+}
+
+/* Answers the last load with `count` entries of that leader's log. */
+static int slice(raft_index first, size_t count)
+{
+    struct raft_entry entries[9];
+    for (raft_index i = first; i < first + count; i++)
+        entries[i - first] = (struct raft_entry){i < 3 ? i : 3, i, .data = i > 3 ? blob : NULL};
+    return loaded(entries, count);
+}
+
+static void loads(void)
+{
+    lead_with_storage("slices fill a window", (struct raft_opts){.message_bytes_max = 14});
+    MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+    DO(slice(1, 8));
+    DO(slice(1, 8));
+    ACK(3, 3);
+    DO(slice(4, 1));
+    TELL(raft_compact(r, 4));
+    DO(slice(5, 4));
+    MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+    ACK(3, 4);
+    DO(raft_loaded(r, &last_load, E_NOMEM, NULL, 0));
+    MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+    DO(slice(7, 2));
+    ACK(3, 8);
+
+    lead_with_storage("slices fill a window of bytes", (struct raft_opts){.inflight_bytes_max = 1});
+    DO(slice(1, 1));
+    ACK(3, 1);
+    DO(slice(2, 2));
+    ACK(3, 3);
+    DO(slice(4, 1));
+    MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+}
+
+static void late_loads(void)
+{
+    lead_with_storage("a slice comes too late", (struct raft_opts){0});
+    DO(raft_set_snapshot(r, 7, raft_conf(r), blob));
+    DO(raft_set_snapshot(r, 8, raft_conf(r), blob));
+    DO(raft_set_snapshot(r, 8, raft_conf(r), blob));
+    ACK(3, 4);
+    DO(slice(1, 8));
+    TELL(raft_compact(r, 4));
+    DO(slice(4, 5));
+    REJECT(4, 2, 0);
+    TELL(raft_report_snapshot(r, 4, true));
+
+    lead_with_storage("a slice is not what was asked for", (struct raft_opts){0});
+    const struct raft_entry BAD[][2] = {{{.term = 1, .index = 1}, {.term = 1, .index = 3}},
+                                        {{.term = 2, .index = 1}, {.term = 1, .index = 2}},
+                                        {{.term = 0, .index = 1}, {.term = 1, .index = 2}}};
+    for (size_t i = 0; i < 5; i++) {
+        DO(i < 3 ? loaded(BAD[i], 2) : slice(1, 9 * (i - 3)));
+        MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+    }
+    DO(raft_step_down(r, 2));
+    DO(slice(1, 8));
+}
+
+static void late_writes(void)
+{
+    begin("writes are acknowledged twice, and too late",
+          (struct raft_opts){.tell_repeated_acks = true});
+    disk_waits = true;
+    MSG(APP, .from = 2, .term = 2, .log_term = 2, .index = 2, .entries = entry(2, 3),
+        .entry_count = 1);
+    MSG(HEARTBEAT, .from = 2, .term = 2, .commit = 2);
+    TELL(disk_waits = false);
+    disk_waits = true;
+    MSG(APP, .from = 2, .term = 2, .log_term = 2, .index = 3, .entries = entry(2, 4),
+        .entry_count = 1);
+    MSG(APP, .from = 3, .term = 3, .log_term = 2, .index = 3, .entries = entry(3, 4),
+        .entry_count = 1);
+    TELL(disk_waits = false);
+
+    begin("a snapshot is written in an earlier term", (struct raft_opts){0});
+    disk_waits = true;
+    MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 9, 1));
+    MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 10, 1));
+    DO(raft_campaign(r));
+    MSG(APP, .from = 3, .term = 3, .log_term = 2, .index = 10, .commit = 11,
+        .entries = entry(3, 11), .entry_count = 1);
+    TELL(disk_waits = false);
+}
+
+static void applying(void)
+{
+    lead("bytes that are being applied",
+         (struct raft_opts){.applying_bytes_max = 14, .uncommitted_bytes_max = 5});
+    apply_waits = true;
+    for (int i = 0; i < 6; i++)
+        DO(put("a"));
+    ACK(2, 8);
+    DO(raft_applied(r, 3));
+    DO(raft_applied(r, 4));
+    DO(put("aa"));
+    DO(raft_applied(r, 6));
+    DO(put("aaa"));
+    DO(put("a"));
+
+    begin("entries are applied before they are written",
+          (struct raft_opts){.apply_unstable = true});
+    disk_waits = true;
+    MSG(APP, .from = 2, .term = 2, .log_term = 2, .index = 2, .commit = 9, .entries = entry(2, 3),
+        .entry_count = 1);
+}
+
+static void leaving(void)
+{
+    lead("the target of a transfer is removed", (struct raft_opts){0});
+    CHANGE("\x10\x01\x18\x03");
+    MSG(HEARTBEAT_RESP, .from = 4, .term = 3);
+    DO(raft_transfer_leader(r, 3));
+    ACK(2, 4);
+    MSG(APP_RESP, .from = 3, .term = 3, .index = 4);
+    CHANGE("\x10\x01\x18\x01");
+    ACK(2, 5);
+    DO(put("a"));
+
+    lead("the leader becomes a learner", (struct raft_opts){.step_down_on_removal = true});
+    CHANGE("\x10\x03\x18\x01");
+    ACK(2, 4);
+    DO(ticks(9));
+
+    lead("a smaller quorum commits more", (struct raft_opts){.upstream_votes = true});
+    CHANGE("\x10\x01\x18\x03");
+    ACK(2, 4);
+    CHANGE("\x10\x01\x18\x02");
+    DO(put("a"));
+    ACK(2, 5);
+    CHANGE("\x10\x01\x18\x01");
+}
+
+static void refused_changes(void)
+{
+    lead("a transfer holds a joint configuration up", (struct raft_opts){0});
+    CHANGE("\x10");
+    DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, JOINT));
+    DO(raft_transfer_leader(r, 2));
+    ACK(2, 5);
+    lead("changes are not checked", (struct raft_opts){.disable_conf_change_checks = true});
+    DO(propose(RAFT_ENTRY_CONF_CHANGE_V2, BYTES_EMPTY));
+    ACK(2, 4);
+}
+
+static const struct {
+    void (*play)(void);
+    bool quiet;
+} SCENES[] = {
+    {elections, false},   {following, false}, {slow_disk, false}, {received_snapshots, false},
+    {catching_up, false}, {transfers, false}, {changes, false},   {refused_changes, false},
+    {late_writes, false}, {votes, true},      {reads, true},      {windows, true},
+    {loads, true},        {late_loads, true}, {applying, true},   {leaving, true}};
+
 static void test_each_input_gets_the_recorded_response(void **state)
 {
     test_heap_init(&heap);
     log_lines_init(&said);
-    elections();
-    following();
-    slow_disk();
-    received_snapshots();
-    catching_up();
-    transfers();
-    changes();
+    for (size_t i = 0; i < sizeof SCENES / sizeof *SCENES; i++) {
+        quiet = SCENES[i].quiet;
+        SCENES[i].play();
+    }
     end();
     log_lines_expect_file(&said, "test/unit/raft/transcript.txt");
+}
+
+static void play_failing(void (*play)(void), size_t nth)
+{
+    test_heap_init(&heap);
+    log_lines_init(&said);
+    heap.fail_at = nth;
+    repeat_count = 0;
+    play();
+    end();
+}
+
+/* Where raft does not report the failure, it has lost a message, and must only not leak. */
+static void test_an_input_without_memory_can_be_given_again(void **state)
+{
+    static char expected[sizeof said.text];
+    quiet = true;
+    for (size_t i = 0; i < sizeof SCENES / sizeof *SCENES; i++) {
+        play_failing(SCENES[i].play, 0);
+        memcpy(expected, said.text, said.len + 1);
+        for (size_t nth = heap.allocation_count; nth > 0; nth--) {
+            play_failing(SCENES[i].play, nth);
+            if (repeat_count > 0) assert_string_equal(said.text, expected);
+        }
+    }
 }
 
 static int decode(enum raft_entry_type type, struct bytes data, struct raft_conf_change *out)
@@ -413,28 +502,12 @@ static void test_a_change_may_have_unknown_fields_but_no_broken_ones(void **stat
     assert_int_equal(decode(RAFT_ENTRY_CONF_CHANGE_V2, bytes_of(many, sizeof many), &cc), E_TOOBIG);
 }
 
-static void test_no_failed_allocation_leaks_a_snapshot(void **state)
-{
-    for (size_t nth = 1, failed = 1; failed > 0; nth++) {
-        test_heap_init(&heap);
-        log_lines_init(&said);
-        begin("", (struct raft_opts){0});
-        heap.fail_at = heap.allocation_count + nth;
-        (void)raft_step(
-            r, &(struct raft_message){RAFT_MSG_SNAP, 1, 2, 2, .snapshot = snapshot(2, 9, 1)});
-        for (struct raft_obligation o; raft_take(r, &o) > 0;)
-            raft_obligation_deinit(&o, &heap.alloc);
-        failed = heap.failure_count;
-        end();
-    }
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_input_gets_the_recorded_response),
         cmocka_unit_test(test_a_change_may_have_unknown_fields_but_no_broken_ones),
-        cmocka_unit_test(test_no_failed_allocation_leaks_a_snapshot),
+        cmocka_unit_test(test_an_input_without_memory_can_be_given_again),
     };
     return cmocka_run_group_tests_name("raft: transcript", tests, NULL, NULL);
 }
