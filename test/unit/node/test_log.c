@@ -1,0 +1,449 @@
+/* The raft half alone: appends, the entries in memory, changes of members, and snapshots. */
+#include "half.h"
+
+enum { OVERHEAD = 64 }; /* of an entry in memory */
+
+static void commit_put(size_t bytes)
+{
+    DO(put(bytes));
+    DO(ack(2));
+}
+
+/* --- appends ---------------------------------------------------------------------------------- */
+
+static void acknowledgements_are_merged_and_not_repeated(void **state)
+{
+    follow();
+    EXPECT((append(10, 1, 1, 10), append(11, 1, 1, 10), append(11, 1, 1, 10)),
+           "sync:11+2 AppResp>2:12");
+    EXPECT(append(12, 0, 0, 11), "span:11+1");
+    EXPECT(append(12, 0, 0, 11), "AppResp>2:12");
+    EXPECT((append(12, 0, 0, 11), append(13, 0, 0, 11), append(14, 0, 0, 11), append(12, 0, 0, 11)),
+           "AppResp>2:12 AppResp>2!:13 AppResp>2!:14 AppResp>2:12");
+    EXPECT((append(12, 0, 0, 11), append(11, 0, 0, 11)), "AppResp>2:12 AppResp>2:11");
+}
+
+static void appends_in_reverse_order_are_put_together(void **state)
+{
+    follow();
+    DO((append(14, 1, 1, 0), append(12, 2, 1, 0), append(13, 0, 0, 0), append(11, 1, 1, 0)));
+    assert_int_equal(now().last, 10);
+    assert_int_equal(append(10, 1, 1, 0), 0);
+    assert_int_equal(now().last, 15);
+    DO((append(19, 1, 1, 0), append(16, 1, 1, 0), append(15, 1, 1, 0), append(17, 2, 1, 0)));
+    assert_int_equal(now().last, 19);
+    DO((append(21, 1, 1, 0), HEAR(HEARTBEAT, 2, .term = TERM + 1), append(20, 1, 1, 0)));
+    DO(append(19, 1, 1, 0));
+    assert_int_equal(now().last, 21);
+    DO(append(30, 1, 1, 0)); /* freed with the half */
+}
+
+static void early_appends_are_limited_in_time_number_and_size(void **state)
+{
+    follow();
+    for (int waited = T; waited <= T + 1; waited++) {
+        const raft_index last = now().last;
+        DO(append(last + 1, 1, 1, 0));
+        ticks(waited);
+        DO(append(last, 1, 1, 0));
+        assert_int_equal(now().last, last + (waited == T ? 2 : 1));
+    }
+    for (raft_index i = 514; i > 0; i--)
+        DO(append(12 + i, 1, 1, 0));
+    assert_int_equal(now().last, 14 + 512);
+    for (size_t extra = 0; extra <= 1; extra++) {
+        const raft_index last = now().last;
+        DO(append(last + 2, 63, MIB - sizeof(struct raft_entry), 0));
+        DO(append(last + 1, 1, MIB - sizeof(struct raft_entry) + extra, 0));
+        DO(append(last, 1, 1, 0));
+        assert_int_equal(now().last, last + (extra == 0 ? 65 : 2));
+    }
+}
+
+static void an_early_append_without_memory_is_forgotten(void **state)
+{
+    follow();
+    for (size_t nth = 2; nth <= 3; nth++) {
+        const raft_index last = now().last;
+        starve(nth);
+        h.heap.fail_on = false;
+        DO(append(last + 1, 1, 1, 0));
+        DO(append(last, 1, 1, 0));
+        assert_int_equal(now().last, last + 1);
+        ticks(T + 1);
+    }
+}
+
+static void a_follower_takes_no_entries_while_too_many_wait_for_apply(void **state)
+{
+    h.opts.memory_limit = (uint64_t)16 * 1000; /* two buffers of 1,000 bytes */
+    follow();
+    h.apply_stuck = true;
+    DO(append(10, 3, 1000 - OVERHEAD, 12));
+    DO(append(13, 1, 1, 13));
+    DO(append(14, 1, 1, 13));
+    assert_int_equal(now().last, 14);
+    DO(NOTE(NODE_APPLIED, h.applied = 11));
+    DO(append(14, 1, 1, 14));
+    DO(append(15, 1, 1, 14));
+    assert_int_equal(now().last, 15);
+}
+
+static void a_joiner_commits_the_first_members_only_with_a_later_entry(void **state)
+{
+    struct raft_entry v[] = {{1, 1, 0, NULL}, {1, 2, 0, NULL}, {2, 3, 0, NULL}};
+    for (raft_index i = 0; i < 8; i++, start_over()) {
+        const raft_index commit = 2 + i % 2;
+        h.restored = (struct raft_restored){.hard_state.term = TERM};
+        start();
+        DO(HEAR(APP, 2, .entries = v, .entry_count = 1, .commit = 9));
+        assert_int_equal(now().hard_state.commit, 0);
+        DO(HEAR(APP, 2, .index = 1, .log_term = 1, .entries = v + 1, .entry_count = 2,
+                .commit = i / 2 == 0 ? commit : 1));
+        if (i / 2 == 1) DO(HEAR(HEARTBEAT, 2, .commit = commit));
+        if (i / 2 == 2) DO(HEAR(APP, 2, .index = commit, .log_term = commit - 1, .commit = 9));
+        if (i / 2 == 3) DO(HEAR(VOTE_RESP, 3, .commit = 2, .log_term = 1));
+        assert_int_equal(now().hard_state.commit, i % 2 == 1 && i / 2 < 3 ? 3 : 0);
+    }
+}
+
+static void a_log_that_ends_before_the_leaders_commit_index_is_fatal(void **state)
+{
+    follow();
+    EXPECT(HEAR(HEARTBEAT, 2, .commit = START), "HeartbeatResp>2");
+    DO(HEAR(HEARTBEAT, 2, .term = TERM - 1, .commit = START + 1));
+    assert_false(atomic_load(&h.status.lost_log));
+    EXPECT(HEAR(HEARTBEAT, 2, .commit = START + 1), "fatal(this member has lost data)");
+    assert_true(atomic_load(&h.status.lost_log));
+    EXPECT((HEAR(HEARTBEAT, 2, .commit = START + 2), append(START, 1, 1, 0)), "");
+    assert_non_null(strstr(h.n->fatal.text, "have index 11, but its WAL ends at 10"));
+}
+
+static void a_diverged_member_only_learns_who_leads(void **state)
+{
+    follow();
+    DO((append(START, 1, 1, START), node_raft_diverged(h.n, true)));
+    assert_int_equal(append(START + 1, 1, 1, START + 2), 0);
+    assert_false(snapshot(20, false));
+    EXPECT(HEAR(HEARTBEAT, 3, .term = TERM + 1, .commit = START + 1), "lead:3 sync");
+    assert_true(now().last == START + 1 && now().hard_state.commit == START);
+}
+
+/* --- entries in memory ------------------------------------------------------------------------ */
+
+static void applied_entries_stay_up_to_a_size_that_shrinks_with_age(void **state)
+{
+    follow();
+    DO(append(10, 16, MIB - OVERHEAD, 26));
+    assert_int_equal(now().first, 11);
+    DO(append(26, 1, MIB - OVERHEAD, 27));
+    assert_int_equal(now().first, 12);
+    ticks(199);
+    assert_int_equal(now().first, 12);
+    ticks(1);
+    assert_int_equal(now().first, 27);
+    ticks(100);
+    DO(append(27, 2, MIB, 29));
+    assert_int_equal(now().first, 28);
+}
+
+static void a_member_without_followers_keeps_no_applied_entry(void **state)
+{
+    h.restored.snapshot.conf.voter_count = 1;
+    EXPECT(start(), "sync leader:3 lead:1 sync:11+1 span:11+1");
+    DO(put(1));
+    assert_int_equal(now().first, now().last + 1);
+}
+
+static void a_barrier_raises_the_floor_once_it_is_applied(void **state)
+{
+    follow();
+    DO(append(10, 5, 1, 11));
+    DO((NOTE(NODE_BARRIER, 12), NOTE(NODE_BARRIER, 11)));
+    assert_int_equal(now().floor, 10);
+    DO(append(15, 0, 0, 12));
+    ticks(1);
+    assert_int_equal(now().floor, 12);
+    DO(append(15, 0, 0, 15));
+    DO(NOTE(NODE_BARRIER, 13));
+    assert_int_equal(now().floor, 13);
+    DO((change(14, RAFT_CONF_ADD_LEARNER, 0), change(15, RAFT_CONF_ADD_NODE, 0)));
+    DO(change(15, RAFT_CONF_ADD_LEARNER, 4));
+    EXPECT(NOTE(NODE_APPLIED, 15, .ack = true), "noted:15");
+    assert_int_equal(now().floor, 14);
+}
+
+/* --- changes of members ----------------------------------------------------------------------- */
+
+static void a_change_takes_effect_after_a_sync_even_if_memory_is_short(void **state)
+{
+    follow();
+    h.apply_stuck = true;
+    DO(append(10, 1, 1, 11));
+    h.disk_stuck = true;
+    int rc = E_NOMEM;
+    for (size_t nth = 1; rc == E_NOMEM; nth++) {
+        starve(nth);
+        rc = change(11, RAFT_CONF_ADD_LEARNER, 4);
+        starve(0);
+        assert_string_equal(outputs(), rc == 0 ? "sync" : "");
+    }
+    rc = E_NOMEM;
+    for (size_t nth = 1; rc == E_NOMEM; nth++) {
+        starve(nth);
+        rc = node_raft_persisted(h.n, h.seq);
+        starve(0);
+        assert_string_equal(outputs(), rc == 0 ? "conf-done:11" : "");
+        assert_int_equal(raft_conf(h.n->core)->learner_count, rc == 0);
+    }
+}
+
+static void a_snapshot_overtakes_a_change(void **state)
+{
+    follow();
+    h.apply_stuck = true;
+    DO(append(10, 1, 1, 11));
+    EXPECT((snapshot(20, false), change(11, RAFT_CONF_REMOVE_NODE, 3)),
+           "sync+0terms sync+snapshot+0terms conf-done:11 install:20 AppResp>2:20");
+    assert_int_equal(raft_conf(h.n->core)->voter_count, 3);
+}
+
+static void an_impossible_change_is_fatal(void **state)
+{
+    h.restored.snapshot.conf.voter_count = 1;
+    h.apply_stuck = true;
+    DO(start());
+    EXPECT(change(11, RAFT_CONF_REMOVE_NODE, 1),
+           "sync+1terms fatal(cannot apply a committed configuration change)");
+}
+
+static void an_election_spreads_the_commit_of_a_change(void **state)
+{
+    struct raft_entry v[] = {{2, 11, 0, NULL}, {2, 12, RAFT_ENTRY_CONF_CHANGE, NULL}};
+    static const struct {
+        enum raft_message_type type;
+        bool reject;
+        raft_index commit, learned;
+        raft_term term;
+    } ROWS[] = {
+        {RAFT_MSG_PRE_VOTE, false, 11, 10, 2},      {RAFT_MSG_PRE_VOTE, false, 13, 10, 2},
+        {RAFT_MSG_PRE_VOTE, false, 12, 12, 4},      {RAFT_MSG_VOTE, false, 12, 12, 5},
+        {RAFT_MSG_PRE_VOTE_RESP, false, 12, 12, 4}, {RAFT_MSG_PRE_VOTE_RESP, true, 12, 12, 5},
+        {RAFT_MSG_VOTE_RESP, true, 12, 12, 5}};
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++, start_over()) {
+        const bool asks = ROWS[i].type == RAFT_MSG_PRE_VOTE || ROWS[i].type == RAFT_MSG_VOTE;
+        h.restored.entries = v;
+        h.restored.entry_count = 2;
+        start();
+        DO(hear((struct raft_message){ROWS[i].type, .from = 3, .term = 5, .reject = ROWS[i].reject,
+                                      .commit = ROWS[i].commit, .log_term = asks ? 0 : TERM,
+                                      .reject_hint = asks ? TERM : 0}));
+        assert_int_equal(now().hard_state.commit, ROWS[i].learned);
+        assert_int_equal(now().hard_state.term, ROWS[i].term);
+        /* A refusal from a term that the member has left since then names no commit. */
+        if (asks) assert_int_equal(h.sent.commit, h.sent.term < ROWS[i].term ? 0 : ROWS[i].learned);
+    }
+}
+
+/* --- receiving a store ------------------------------------------------------------------------ */
+
+static void arrive(struct node_arrival *a, raft_term term)
+{
+    *a = (struct node_arrival){.term = term};
+    node_raft_arrival(h.n, a);
+}
+
+static void the_slot_is_taken_until_the_snapshot_is_applied(void **state)
+{
+    struct node_arrival a;
+    follow();
+    h.apply_stuck = true;
+    EXPECT(arrive(&a, TERM), "receive");
+    assert_true(snapshot(20, false));
+    EXPECT(node_raft_arrival_end(h.n, &a), "sync+snapshot+0terms install:20 AppResp>2:20");
+    assert_false(snapshot(20, false));
+    EXPECT(arrive(&a, TERM), "AppResp>2:20");
+    assert_int_equal(ticks_until("refuse(another snapshot is being installed)", 2 * T), T);
+    EXPECT(arrive(&a, TERM), "");
+    ticks(5);
+    h.apply_stuck = false;
+    assert_string_equal(outputs(), "receive");
+    assert_int_equal(ticks_until("abort(the transfer has stalled)", 2 * T), T);
+    node_raft_arrival_end(h.n, &a);
+}
+
+static void a_snapshot_that_raft_would_ignore_is_refused_at_once(void **state)
+{
+    struct node_arrival a;
+    follow();
+    EXPECT(arrive(&a, TERM - 1), "refuse(its sender is no longer the leader)");
+    EXPECT((fill_disk(true), arrive(&a, TERM)), "refuse(the disk is full)");
+    DO((fill_disk(false), node_raft_diverged(h.n, true)));
+    EXPECT(arrive(&a, TERM), "refuse(the member has stepped aside)");
+    EXPECT((node_raft_stop(h.n), arrive(&a, TERM)), "stopping refuse(the member is stopping)");
+}
+
+static void a_donors_store_replaces_a_damaged_one_after_a_sync(void **state)
+{
+    struct node_arrival a;
+    for (size_t changed = 0; changed <= 3; changed++, start_over()) {
+        struct raft_entry v[] = {{2, 11, changed == 0, NULL},
+                                 {2, 12, changed == 1, NULL},
+                                 {2, 13, changed == 2, NULL},
+                                 {2, 14, changed == 3, NULL}};
+        follow();
+        h.apply_stuck = true;
+        DO(HEAR(APP, 2, .index = 10, .log_term = TERM, .commit = 14, .entries = v,
+                .entry_count = 4));
+        DO((NOTE(NODE_APPLIED, 11), NOTE(NODE_DAMAGED, 12)));
+        h.restored.snapshot.conf.voter_count = 2;
+        assert_true(snapshot(13, true));
+        EXPECT(arrive(&a, TERM), "sync+1terms AppResp>2:14 repair:13");
+        assert_int_equal(raft_conf(h.n->core)->voter_count, 2);
+        EXPECT((NOTE(NODE_APPLIED, 13), NOTE(NODE_REPAIRED)), "receive");
+        node_raft_arrival_end(h.n, &a);
+        ticks(1);
+        assert_int_equal(now().floor, changed == 1 || changed == 2 ? 13 : 10);
+    }
+}
+
+static void a_donors_impossible_members_are_fatal(void **state)
+{
+    follow();
+    DO(NOTE(NODE_DAMAGED, START));
+    h.restored.snapshot.conf.voter_count = 0;
+    h.restored.snapshot.conf.learners[h.restored.snapshot.conf.learner_count++] = 1;
+    EXPECT(snapshot(START, true),
+           "sync AppResp>2:10 fatal(cannot use the members of a donor's store)");
+}
+
+static void only_the_leaders_donation_replaces_the_log(void **state)
+{
+    start();
+    assert_false(snapshot(20, true));
+    assert_int_equal(now().lead, 0);
+    DO(HEAR(HEARTBEAT, 2));
+    assert_true(snapshot(20, true));
+}
+
+/* --- sending a store -------------------------------------------------------------------------- */
+
+/* Member 3 lacks the entries before the start, and is being sent a snapshot. */
+static void lead_with_transfer(void)
+{
+    follow();
+    win();
+    ticks(1);
+    EXPECT(HEAR(APP_RESP, 3, .index = START, .reject = true), "Snap>3:11+1");
+    h.heard[3] = true;
+}
+
+static void the_floor_waits_for_the_receiver_of_a_snapshot(void **state)
+{
+    for (int caught_up = 0; caught_up <= 1; caught_up++, start_over()) {
+        lead_with_transfer();
+        commit_put(1);
+        DO(NOTE(NODE_COMPACT_LOG, 12));
+        assert_true(now().floor == 10 && now().first == 11);
+        DO((node_raft_snapshot_sent(h.n, 3, true), HEAR(APP_RESP, 3, .index = 11)));
+        ticks(1);
+        assert_int_equal(atomic_load(&h.status.needed_from), 11);
+        if (caught_up == 1) DO(ack(3));
+        if (caught_up == 0) ticks(298);
+        assert_int_equal(now().floor, 10);
+        ticks(1);
+        assert_int_equal(now().floor, 12);
+    }
+}
+
+static void a_transfer_is_canceled_after_silence_or_with_the_leadership(void **state)
+{
+    lead_with_transfer();
+    h.heard[3] = false;
+    assert_int_equal(ticks_until("cancel(the member does not respond)", 2 * T), T + E - 2);
+    EXPECT(tick(), "Heartbeat>2 Heartbeat>3 cancel(the member does not respond)");
+    EXPECT((tick(), node_raft_snapshot_sent(h.n, 3, false)), "Heartbeat>2 Heartbeat>3");
+    start_over();
+    lead_with_transfer();
+    DO(HEAR(HEARTBEAT, 2, .term = TERM + 2));
+    win();
+    EXPECT(HEAR(APP_RESP, 3, .index = START + 1, .reject = true), "");
+    assert_int_equal(ticks_until("cancel(leadership has changed)", E), 1);
+}
+
+static void a_snapshot_without_memory_is_tried_again(void **state)
+{
+    bool failed = true;
+    for (size_t nth = 1; failed; nth++, start_over()) {
+        follow();
+        win();
+        ticks(1);
+        h.heard[3] = true;
+        assert_int_equal(HEAR(APP_RESP, 3, .index = START, .reject = true), 0);
+        starve(nth);
+        h.heap.fail_on = false;
+        const bool sent = strcmp(outputs(), "Snap>3:11+1") == 0;
+        failed = h.heap.failure_count > 0;
+        starve(0);
+        assert_true(sent || ticks_until("Snap>3:11+1", E) > 0);
+    }
+}
+
+static void ask_for_store(uint64_t serial, bool damaged)
+{
+    node_raft_report(h.n, &(struct health_report){.from = 3,
+                                                  .to = 1,
+                                                  .reasons = damaged << HEALTH_STORE_DAMAGED,
+                                                  .repair_serial = serial});
+}
+
+static void a_donation_runs_for_as_long_as_it_is_asked_for(void **state)
+{
+    follow();
+    ticks(1);
+    ask_for_store(1, true);
+    for (size_t nth = 1; nth <= 2; nth++) {
+        starve(nth);
+        assert_int_equal(node_raft_tick(h.n, h.now_ns), 0);
+        starve(0);
+        assert_string_equal(outputs(), "");
+    }
+    assert_int_equal(ticks_until("Snap>3!:10", E), 1);
+    ask_for_store(2, true);
+    assert_int_equal(ticks_until("Snap", 2) + ticks_until("cancel", 2), 0);
+    node_raft_snapshot_sent(h.n, 3, true);
+    assert_int_equal(ticks_until("Snap>3!:10", E), 1);
+    ask_for_store(0, false);
+    assert_int_equal(ticks_until("cancel(the member no longer asks for it)", E), 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        CASE(acknowledgements_are_merged_and_not_repeated),
+        CASE(appends_in_reverse_order_are_put_together),
+        CASE(early_appends_are_limited_in_time_number_and_size),
+        CASE(an_early_append_without_memory_is_forgotten),
+        CASE(a_follower_takes_no_entries_while_too_many_wait_for_apply),
+        CASE(a_joiner_commits_the_first_members_only_with_a_later_entry),
+        CASE(a_log_that_ends_before_the_leaders_commit_index_is_fatal),
+        CASE(a_diverged_member_only_learns_who_leads),
+        CASE(applied_entries_stay_up_to_a_size_that_shrinks_with_age),
+        CASE(a_member_without_followers_keeps_no_applied_entry),
+        CASE(a_barrier_raises_the_floor_once_it_is_applied),
+        CASE(a_change_takes_effect_after_a_sync_even_if_memory_is_short),
+        CASE(a_snapshot_overtakes_a_change),
+        CASE(an_impossible_change_is_fatal),
+        CASE(an_election_spreads_the_commit_of_a_change),
+        CASE(the_slot_is_taken_until_the_snapshot_is_applied),
+        CASE(a_snapshot_that_raft_would_ignore_is_refused_at_once),
+        CASE(a_donors_store_replaces_a_damaged_one_after_a_sync),
+        CASE(a_donors_impossible_members_are_fatal),
+        CASE(only_the_leaders_donation_replaces_the_log),
+        CASE(the_floor_waits_for_the_receiver_of_a_snapshot),
+        CASE(a_transfer_is_canceled_after_silence_or_with_the_leadership),
+        CASE(a_snapshot_without_memory_is_tried_again),
+        CASE(a_donation_runs_for_as_long_as_it_is_asked_for),
+    };
+    return cmocka_run_group_tests_name("node: log", tests, NULL, NULL);
+}
