@@ -1,5 +1,6 @@
 /* Compaction, and what a start makes of a stored history. */
-#include "mvcc_kit.h"
+#include "mvcc/digest.h"
+#include "spy.h"
 #include "test_heap.h"
 
 /* --- compaction --- */
@@ -479,6 +480,308 @@ static void compressed_rows_count_as_stored_up_to_the_highest_limit(void **state
     }
 }
 
+/* --- the steps of a job --- */
+
+static struct mvcc_compact_sum last_sum;
+static size_t prune_steps;
+
+/* An entry that puts the keys from 0 up to `count`. */
+static void put_keys(struct kit *k, int count, const char *value)
+{
+    char key[16];
+    mvcc_entry_begin(k->m);
+    for (int i = 0; i < count; i++) {
+        (void)snprintf(key, sizeof key, "%04d", i);
+        kit_write(k, key, value);
+    }
+    kit_seal(k);
+}
+
+static int64_t stored_finish(struct kit *k)
+{
+    const struct backend *b = &k->backend.face;
+    struct backend_read *r = NULL;
+    struct bytes value = BYTES_EMPTY;
+    assert_int_equal(b->read_begin(b->arg, &r, NULL), 0);
+    const int rc = b->get(r, TABLE_META, S("finishedCompactRev"), &value);
+    b->read_end(r);
+    return rc < 0 ? -1 : spy_rev(value);
+}
+
+/* Compacts at `rev`. Returns the rows that each step of the listing gives, or "-", and an error. */
+static const char *portions(struct kit *k, int64_t rev, size_t rows_max)
+{
+    static char text[1024];
+    struct mvcc_compact *c = NULL;
+    const int64_t before = mvcc_compact_finished(k->m);
+    int rc = 1;
+    text[0] = '\0';
+    assert_int_equal(kit_compact(k, rev), 0);
+    kit_commit(k);
+    assert_int_equal(mvcc_compact_begin(k->m, &c), 0);
+    while (rc == 1) {
+        struct mvcc_portion *p = NULL;
+        rc = mvcc_compact_list(c, rows_max, &p, &k->em);
+        if (p == NULL) APPEND(text, "%s ", rc < 0 ? err_symbol(rc) : "-");
+        if (p == NULL) continue;
+        APPEND(text, "%zu ", mvcc_portion_rows(p));
+        assert_int_equal(mvcc_portion_is_last(p), rc == 0);
+        if (rc == 0) last_sum = mvcc_portion_sum(p);
+        kit_store(k, p);
+        mvcc_portion_free(p);
+        assert_int_equal(stored_finish(k), rc == 0 ? rev : before);
+    }
+    for (prune_steps = 1; rc == 0 && mvcc_compact_prune(c, 10) == 1;)
+        prune_steps++;
+    assert_true(mvcc_compact_pending(k->m));
+    (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(c);
+    assert_int_equal(mvcc_compact_finished(k->m), rc == 0 ? rev : before);
+    return text;
+}
+
+/* One key is put again and again, so only its last row stays. */
+static void portions_and_steps_keep_their_limits(void **state)
+{
+    static const struct {
+        size_t puts, value_bytes, portion_rows, rows_max, damaged;
+        const char *portions;
+    } CASES[] = {{7, 1, 0, 9, 0, "6 "},
+                 {7, 1, 3, 9, 0, "3 3 0 "},
+                 {7, 1, 7, 9, 0, "6 0 "},
+                 {3, 1, 1, 9, 0, "1 1 0 0 "},
+                 {130, 1, 0, 64, 0, "- - 129 "},
+                 {130, 1, 0, 65, 0, "- 129 "},
+                 {130, 1, 65, 999, 0, "65 64 0 "},
+                 {4100, 1, 0, 9999, 0, "4096 3 "},
+                 {4100, 1, 4097, 9999, 0, "4096 3 "},
+                 {400, 4084, 0, 9999, 0, "256 128 15 "},
+                 {600, 4080, 0, 9999, 0, "576 23 "},
+                 {126, 8180, 0, 999, 0, "64 61 "},
+                 {126, 8180, 99, 999, 0, "99 26 "},
+                 {7, 1, 0, 9, 2, "- - 6 "},
+                 {7, 1, 2, 9, 3, "- 2 - 2 2 0 "},
+                 {4, 1, 2, 9, 3, "- 2 - 1 0 "}};
+    static char value[8192];
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct kit k;
+        kit_prepare(&k);
+        k.opts.portion_rows = CASES[i].portion_rows;
+        kit_open(&k);
+        spy_on(&k);
+        spy.damaged_from = 2;
+        spy.damaged_until = 2 + (int64_t)CASES[i].damaged;
+        memset(value, 'v', CASES[i].value_bytes);
+        value[CASES[i].value_bytes] = '\0';
+        k.backend.face.cursor_brief = NULL;
+        for (size_t n = 0; n < CASES[i].puts; n++)
+            kit_put(&k, "a", value);
+        assert_string_equal(portions(&k, mvcc_revision(k.m), CASES[i].rows_max), CASES[i].portions);
+        assert_int_equal(last_sum.rows, CASES[i].puts - 1);
+        assert_int_equal(fake_backend_count(&k.backend, TABLE_KEY), 1);
+        kit_deinit(&k);
+    }
+}
+
+static void a_compaction_at_zero_or_one_is_a_whole_job(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_hash_answer kept[MVCC_HASHES_KEPT];
+    assert_string_equal(portions(k, 0, 9), "0 ");
+    kit_crash(k);
+    assert_string_equal(portions(k, 1, 9), "- 0 ");
+    assert_int_equal(mvcc_hash_remembered(k->m, kept), 1);
+}
+
+/* The first step of a later job searches the keep set, or walks up to 256 keys. */
+static void a_later_job_counts_an_unchanged_leaf_as_one_key(void **state)
+{
+    static const struct {
+        int keys, changed;
+        const char *portions;
+        size_t prune_steps;
+    } CASES[] = {{256, 256, "- - 256 ", 26},
+                 {257, 257, "- - - 257 ", 26},
+                 {640, 1, "- - 1 ", 8},
+                 {30, 30, "- - 30 ", 3},
+                 {31, 31, "- - 31 ", 4}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct kit k;
+        kit_init(&k);
+        put_keys(&k, CASES[i].keys, "v");
+        put_keys(&k, 1, "v");
+        assert_string_equal(portions(&k, 3, SIZE_MAX), "1 ");
+        put_keys(&k, CASES[i].changed, "v");
+        assert_string_equal(portions(&k, 4, SIZE_MAX), CASES[i].portions);
+        assert_int_equal(prune_steps, CASES[i].prune_steps);
+        kit_deinit(&k);
+    }
+}
+
+static void a_job_that_passed_damage_leaves_neither_hash_nor_sums(void **state)
+{
+    enum { KEYS = 4100 }; /* more than one hold of the lock searches */
+    struct kit *k = *state;
+    struct mvcc_hash_answer kept[MVCC_HASHES_KEPT];
+    put_keys(k, KEYS, "v");
+    kit_put(k, "z", "damaged");
+    kit_put(k, "z", "v");
+    spy_on(k);
+    spy.damaged_from = 3;
+    spy.damaged_until = 4;
+    assert_string_equal(portions(k, 4, SIZE_MAX), "- 1 ");
+    assert_true(last_sum.hash == 0 && mvcc_hash_remembered(k->m, kept) == 0);
+    spy.steps = 0;
+    assert_string_equal(portions(k, kit_put(k, "z", "v").mod, SIZE_MAX), "- 1 ");
+    assert_int_equal(spy.steps, KEYS + 2);
+}
+
+static int failing_with;
+
+static int get_failing(struct backend_read *r, struct bytes key, enum backend_need need,
+                       struct backend_brief *out)
+{
+    return failing_with;
+}
+
+static void a_job_ends_at_too_much_damage_or_at_damage_outside_of_a_row(void **state)
+{
+    static const struct {
+        int damaged, get;
+        const char *end;
+    } CASES[] = {{256, E_CORRUPT, "- 299 "},
+                 {257, E_CORRUPT, "- E_CORRUPT "},
+                 {1, 0, "E_CORRUPT "},
+                 {1, E_NOTFOUND, "E_CORRUPT "},
+                 {1, E_NOMEM, "E_NOMEM "}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct kit k;
+        kit_init(&k);
+        for (int n = 0; n < 300; n++)
+            kit_put(&k, "a", "v");
+        spy_on(&k);
+        spy.damaged_from = 2;
+        spy.damaged_until = 2 + CASES[i].damaged;
+        failing_with = CASES[i].get;
+        k.backend.face.get_brief = get_failing;
+        const char *text = portions(&k, 301, SIZE_MAX);
+        assert_string_equal(text + (i < 2 ? 2 * 255 : 0), CASES[i].end);
+        assert_int_equal(strstr(k.em.text, "cannot read the store") != NULL, i > 0);
+        kit_deinit(&k);
+    }
+}
+
+/* --- what a load finds --- */
+
+static void sum_leases(void *arg, struct bytes key, int64_t lease)
+{
+    *(uint64_t *)arg += crc32c(key) * (uint64_t)lease;
+}
+
+static void load_again(struct test_heap *heap, void *arg)
+{
+    const struct kit *k = arg;
+    struct mvcc_opts opts = k->opts;
+    struct mvcc *m = NULL;
+    uint64_t leases = 0;
+    opts.alloc = &heap->alloc;
+    opts.on_lease = sum_leases;
+    opts.arg = &leases;
+    const int rc = mvcc_open(&opts, &m, NULL);
+    assert_int_equal(rc, heap->failure_count == 0 ? 0 : E_NOMEM);
+    if (m == NULL) return;
+    struct mvcc_path p;
+    mvcc__tree_seek(&k->m->tree, BYTES_EMPTY, &p);
+    for (const struct mvcc_item *it; (it = mvcc__path_item(&k->m->tree, &p)) != NULL; p.slot++) {
+        const struct mvcc_item *loaded = mvcc__tree_get(&m->tree, mvcc__item_key(it));
+        assert_true(loaded->version == it->version &&
+                    (it->tomb || loaded->kv_bytes == it->kv_bytes));
+        assert_int_equal(mvcc__item_lease(loaded), mvcc__item_lease(it));
+        leases -= crc32c(mvcc__item_key(it)) * (uint64_t)mvcc__item_lease(it);
+    }
+    assert_int_equal(leases, 0);
+    assert_int_equal(mvcc_live_count(m), mvcc_live_count(k->m));
+    assert_int_equal(mvcc_key_count(m), mvcc_key_count(k->m));
+    assert_int_equal(mvcc_digest(m).changes, mvcc_digest(k->m).changes);
+    mvcc_free(m);
+}
+
+static void a_load_makes_the_index_that_the_writer_had_or_fails_cleanly(void **state)
+{
+    struct kit *k = *state;
+    char key[24];
+    for (int i = 0; i < 1500; i++) {
+        if (i % 3 == 0) mvcc_entry_begin(k->m);
+        (void)snprintf(key, sizeof key, "%0*d", 1 + i % 1100 % 17, i % 1100);
+        assert_int_equal(mvcc_write_put(k->m, S(key), S(key), i % 3, NULL), 0);
+        if (i % 7 == 0) kit_erase(k, S(key), BYTES_EMPTY);
+        if (i % 7 == 1) assert_int_equal(mvcc_write_put(k->m, S(key), S(""), 5, NULL), 0);
+        if (i % 3 == 2) kit_seal(k);
+    }
+    kit_commit(k);
+    spy_on(k);
+    test_heap_every_failure(load_again, k);
+}
+
+static void a_load_starts_at_the_highest_revision_of_rows_and_marks(void **state)
+{
+    static const struct {
+        int row, scheduled, finished; /* -1: absent */
+        int current, compacted;
+    } CASES[] = {
+        {0, -1, -1, 1, -1}, {1, 0, -1, 1, 0}, {5, 3, 3, 5, 3}, {5, 7, 3, 7, 7}, {5, 3, 8, 8, 8}};
+    struct kit *k = *state;
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        uint8_t room[2][REV_KEY_TOMB_BYTES];
+        struct mvcc_meta meta = {.term = BYTES_EMPTY};
+        const int row = CASES[i].row;
+        if (CASES[i].scheduled >= 0)
+            meta.scheduled_compact_rev = mvcc__rev_key(CASES[i].scheduled, 0, false, room[0]);
+        if (CASES[i].finished >= 0)
+            meta.finished_compact_rev = mvcc__rev_key(CASES[i].finished, 0, false, room[1]);
+        mvcc_free(k->m);
+        assert_int_equal(mvcc_load_begin(&k->opts, &k->m), 0);
+        for (int n = 0; n < 2; n++)
+            load(k->m, row, 0, false, (struct pb_kv){S("a"), row, row, 1, S("v"), 0},
+                 n > 0 && row > 0 ? E_CORRUPT : 0);
+        assert_int_equal(mvcc_load_build(k->m), 0);
+        assert_int_equal(mvcc_load_end(k->m, &meta, &k->em), 0);
+        assert_int_equal(mvcc_live_count(k->m), row > 0);
+        assert_int_equal(mvcc_revision(k->m), CASES[i].current);
+        assert_int_equal(mvcc_compacted(k->m), CASES[i].compacted);
+        assert_int_equal(mvcc_compact_finished(k->m), CASES[i].finished);
+        assert_int_equal(kit_work(k), CASES[i].scheduled > CASES[i].finished);
+    }
+}
+
+static void a_load_names_what_it_refuses(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc *m = NULL;
+    uint8_t key[REV_KEY_TOMB_BYTES];
+    assert_int_equal(mvcc_load_begin(&k->opts, &m), 0);
+    assert_int_equal(mvcc_load_end(m, &(struct mvcc_meta){.consistent_index = S("7")}, &k->em),
+                     E_CORRUPT);
+    assert_string_equal(k->em.text, "table \"meta\": consistent_index has 1 bytes, not 8");
+    assert_int_equal(mvcc_load_end(m, &(struct mvcc_meta){.scheduled_compact_rev = S("7")}, &k->em),
+                     E_CORRUPT);
+    assert_string_equal(k->em.text, "table \"meta\": scheduledCompactRev is not a valid revision");
+    assert_int_equal(mvcc_load_row(m, S("x"), S(""), &k->em), E_CORRUPT);
+    assert_string_equal(k->em.text, "table \"key\": a key of 1 bytes is not a valid revision");
+    assert_int_equal(mvcc_load_row(m, mvcc__rev_key(INT64_MAX, SUB_MAX, true, key), S(""), &k->em),
+                     0);
+    assert_int_equal(mvcc_load_row(m, mvcc__rev_key(2, 1, false, key), S(""), &k->em), E_CORRUPT);
+    assert_string_equal(k->em.text, "table \"key\": revision 2,1 is out of order");
+    for (size_t at = 0; at < sizeof key; at += at == 0 ? 8 : 1) {
+        const struct bytes wrong = mvcc__rev_key(2, 0, true, key);
+        key[at] ^= 0x80;
+        assert_int_equal(mvcc_load_parse(wrong, S(""), &(struct mvcc_load_change){0}, NULL),
+                         at < 14 || at == 17 ? E_CORRUPT : 0);
+    }
+    assert_int_equal(mvcc_load_end(m, &(struct mvcc_meta){.term = S("")}, &k->em), 0);
+    assert_int_equal(mvcc_revision(m), INT64_MAX);
+    mvcc_free(m);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -504,6 +807,14 @@ int main(void)
         T(a_bumped_store_starts_compacted),
         T(loading_refuses_what_is_no_row),
         T(the_hash_of_all_tables_leaves_out_what_may_differ),
+        cmocka_unit_test(portions_and_steps_keep_their_limits),
+        T(a_compaction_at_zero_or_one_is_a_whole_job),
+        cmocka_unit_test(a_later_job_counts_an_unchanged_leaf_as_one_key),
+        T(a_job_that_passed_damage_leaves_neither_hash_nor_sums),
+        cmocka_unit_test(a_job_ends_at_too_much_damage_or_at_damage_outside_of_a_row),
+        T(a_load_makes_the_index_that_the_writer_had_or_fails_cleanly),
+        T(a_load_starts_at_the_highest_revision_of_rows_and_marks),
+        T(a_load_names_what_it_refuses),
     };
     return cmocka_run_group_tests_name("mvcc compaction", tests, NULL, NULL);
 }

@@ -179,6 +179,32 @@ static int compact(void)
     return rc;
 }
 
+/* A step that lacks memory is repeated. Each job uses what the one before has left. */
+static int compact_thrice(void)
+{
+    int rc = 0;
+    for (int64_t rev = MARK; rc == 0 && rev <= CURRENT; rev++) {
+        struct mvcc_compact *c = NULL;
+        struct mvcc_portion *p = NULL;
+        rc = mvcc_compact_begin(k.m, &c);
+        while (rc >= 0 && p == NULL)
+            rc = mvcc_compact_list(c, 1, &p, &k.em);
+        if (TRY(store(NULL, p)) == 0) note_number(mvcc_portion_sum(p).hash);
+        mvcc_portion_free(p);
+        while (rc == 0 && mvcc_compact_prune(c, 1) != 0) {}
+        (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(c);
+        note_number((int64_t)mvcc_key_count(k.m));
+        if (rc < 0 || rev == CURRENT) break;
+        mvcc_entry_begin(k.m);
+        TRY(mvcc_write_compact(k.m, rev + 1));
+        kit_seal(&k);
+        TRY(mvcc_run_swap(k.m, &k.run));
+        TRY(store(k.run, NULL));
+        kit_retire(&k);
+    }
+    return rc;
+}
+
 static int write_and_commit(void)
 {
     struct mvcc_run *run = NULL;
@@ -230,8 +256,9 @@ static bool run(int (*job)(void), size_t nth, bool of_heap, uint32_t expected)
 
 static void test_each_failure_is_returned_and_nothing_is_kept(void **state)
 {
-    static int (*const JOBS[])(void) = {load,     range_by_value, history,          hash,
-                                        hash_all, compact,        write_and_commit, raise_revision};
+    static int (*const JOBS[])(void) = {load,           range_by_value,   history,
+                                        hash,           hash_all,         compact,
+                                        compact_thrice, write_and_commit, raise_revision};
     for (size_t i = 0; i < sizeof JOBS / sizeof *JOBS; i++) {
         begin();
         assert_int_equal(JOBS[i](), 0);
@@ -403,6 +430,122 @@ static void test_a_row_that_does_not_parse_is_named(void **state)
     }
 }
 
+/* ---- what happens between a reader's pin and its lock ---- */
+
+static void (*meanwhile)(void);
+
+static void read_lock_late(void *arg)
+{
+    void (*act)(void) = meanwhile;
+    meanwhile = NULL;
+    if (act != NULL) act();
+    checked_lock_read(arg);
+}
+
+static void put_and_mark(void)
+{
+    assert_int_equal(kit_compact(&k, kit_put(&k, "e", "6").mod), 0);
+    kit_commit(&k);
+}
+
+static void test_a_view_of_the_present_follows_a_compaction_that_overtakes_it(void **state)
+{
+    for (int of_hash = 0; of_hash < 2; of_hash++) {
+        struct mvcc_view v;
+        begin();
+        k.m->lock.read = read_lock_late;
+        meanwhile = put_and_mark;
+        assert_int_equal((of_hash ? mvcc__view_open_hash : mvcc_view_open)(k.m, 0, &v), 0);
+        assert_true(v.rev == CURRENT + 1 && v.current == v.rev && v.compacted == v.rev);
+        assert_true(kit_work(&k) && kit_work(&k));
+        put_and_mark();
+        assert_false(kit_work(&k));
+        mvcc_view_close(&v);
+        end();
+    }
+}
+
+static struct mvcc *fresh;
+
+static void replace(void)
+{
+    mvcc_replace(k.m, fresh);
+}
+
+static void test_a_reader_follows_a_replacement_that_overtakes_it(void **state)
+{
+    for (int way = 0; way < 4; way++) {
+        struct mvcc_view v = {.m = NULL};
+        struct mvcc_hold hold = {.store = NULL};
+        begin();
+        kit_swap(&k);
+        const size_t bytes = heap.live_bytes;
+        assert_int_equal(mvcc_open(&k.opts, &fresh, NULL), 0);
+        const size_t fresh_bytes = heap.live_bytes - bytes;
+        k.m->lock.read = read_lock_late;
+        meanwhile = replace;
+        assert_int_equal(way == 0   ? mvcc_view_open(k.m, 0, &v)
+                         : way == 1 ? mvcc_view_open_kept(k.m, MARK, &v)
+                         : way == 2 ? mvcc__view_open_hash(k.m, 0, &v)
+                                    : mvcc_hold_open(k.m, &hold),
+                         0);
+        assert_ptr_equal(way < 3 ? v.m : hold.store, fresh);
+        assert_true(mvcc_unused(k.m));
+        mvcc_release(k.m);
+        assert_int_equal(heap.live_bytes, fresh_bytes + sizeof *k.m);
+        if (way < 3) mvcc_view_close(&v);
+        mvcc_hold_close(&hold);
+        mvcc_free(fresh);
+        end();
+    }
+}
+
+static void test_a_kept_hold_delays_each_compaction_from_its_mark_on(void **state)
+{
+    struct mvcc_hold hold = {.pin = NULL};
+    begin();
+    assert_int_equal(mvcc_hold_open(k.m, &hold), 0);
+    assert_true(kit_work(&k));
+    for (int64_t now = 5; now < 3 * (int64_t)READ_PIN_MAX_MS; now += READ_PIN_MAX_MS + 1) {
+        assert_int_equal(mvcc_hold_keep(k.m, mvcc_revision(k.m), &hold), 0);
+        mvcc_tick(k.m, now);
+        put_and_mark();
+        mvcc_tick(k.m, now + READ_PIN_MAX_MS);
+        assert_false(kit_work(&k));
+        mvcc_tick(k.m, now + READ_PIN_MAX_MS + 1);
+        assert_true(kit_work(&k));
+        mvcc__pin_move(hold.pin, 1); /* it stays broken, and delays nothing */
+        put_and_mark();
+        assert_true(kit_work(&k));
+    }
+    assert_int_equal(mvcc_open(&k.opts, &fresh, NULL), 0);
+    assert_int_equal(mvcc_hold_keep(k.m, MARK, &hold), 0);
+    replace();
+    assert_int_equal(mvcc_hold_keep(k.m, MARK, &hold), 0);
+    assert_true(hold.store == fresh && mvcc_unused(k.m));
+    mvcc_hold_close(&hold);
+    mvcc_free(fresh);
+    end();
+}
+
+static void test_a_store_is_freshly_raised_until_it_has_finished_that_compaction(void **state)
+{
+    const struct backend *b = &k.backend.face;
+    begin();
+    assert_int_equal(mvcc_raise(b, 99, &k.em), 0);
+    for (size_t step = 0; step < 4; step++) {
+        struct backend_read *r = NULL;
+        assert_int_equal(b->read_begin(b->arg, &r, NULL), 0);
+        k.backend.fail_in = step % 3;
+        assert_int_equal(mvcc_is_freshly_raised(b, r, 99), step == 0);
+        b->read_end(r);
+        if (step != 2) continue;
+        kit_crash(&k);
+        assert_true(mvcc_compacted(k.m) == 99 && kit_work(&k));
+    }
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -412,6 +555,10 @@ int main(void)
         cmocka_unit_test(test_no_reader_continues_with_a_broken_pin),
         cmocka_unit_test(test_a_compaction_passes_a_damaged_row_by_what_the_index_knows),
         cmocka_unit_test(test_a_row_that_does_not_parse_is_named),
+        cmocka_unit_test(test_a_view_of_the_present_follows_a_compaction_that_overtakes_it),
+        cmocka_unit_test(test_a_reader_follows_a_replacement_that_overtakes_it),
+        cmocka_unit_test(test_a_kept_hold_delays_each_compaction_from_its_mark_on),
+        cmocka_unit_test(test_a_store_is_freshly_raised_until_it_has_finished_that_compaction),
     };
     return cmocka_run_group_tests_name("mvcc: failures", tests, NULL, NULL);
 }

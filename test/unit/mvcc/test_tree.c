@@ -2,6 +2,7 @@
  * round the keys, their order and the counts are those of a plain array. */
 #include "mvcc/mvcc_int.h"
 #include "mvcc_kit.h"
+#include "test_heap.h"
 
 enum { KEYS = 6000, ROUNDS = 60 };
 
@@ -221,9 +222,215 @@ static void a_count_costs_the_logarithm(void **state)
     free(w);
 }
 
+/* --- the shape of a tree without a store --- */
+
+static struct test_heap heap;
+static struct mvcc_tree tree;
+
+static struct mvcc_path path_to(int number)
+{
+    struct mvcc_path p;
+    char key[16];
+    mvcc__tree_seek(&tree, bytes_str(key_of(number, key)), &p);
+    return p;
+}
+
+static struct mvcc_item *new_item(int number)
+{
+    char key[16];
+    struct mvcc_item *it = mvcc__item_new(&heap.alloc, bytes_str(key_of(number, key)));
+    it->mod = 1;
+    it->tomb = number % 3 == 0;
+    return it;
+}
+
+/* Checks that each leaf is linked, and known to the branches above it. Returns the counts of the
+ * leaves, such as "32 33 ". In a larger tree, it returns those of their parents. */
+static const char *shape(void)
+{
+    static char text[256];
+    size_t len = 0;
+    uint64_t count = 0;
+    struct mvcc_path p;
+    mvcc__tree_seek(&tree, BYTES_EMPTY, &p);
+    check_sums(tree.root, tree.depth);
+    for (const struct mvcc_leaf *leaf = p.leaf; leaf != NULL; leaf = leaf->next) {
+        assert_ptr_equal(p.leaf, leaf);
+        assert_ptr_equal(mvcc__tree_get(&tree, mvcc__item_key(leaf->items[0])), leaf->items[0]);
+        for (uint32_t level = tree.depth; level-- > 0;) {
+            assert_ptr_equal(p.branch[level]->low[p.at[level]], leaf->items[0]);
+            if (p.at[level] > 0) break;
+        }
+        const bool few = tree.count <= 3 * (uint64_t)LEAF_MAX;
+        if (few || p.at[tree.depth - 1] == 0)
+            len += (size_t)snprintf(text + len, sizeof text - len, "%u ",
+                                    few ? leaf->count : p.branch[tree.depth - 1]->count);
+        count += p.slot = leaf->count;
+        (void)mvcc__path_item(&tree, &p);
+    }
+    assert_null(p.leaf);
+    assert_int_equal(tree.count, count);
+    return text;
+}
+
+/* The keys count from 0. With `failing`, each allocation fails once. */
+static void build(int count, bool failing)
+{
+    static struct mvcc_sort_ref refs[2 * NODE_FILL * NODE_FILL];
+    test_heap_init(&heap);
+    tree = (struct mvcc_tree){.alloc = &heap.alloc};
+    for (int i = 0; i < count; i++)
+        refs[i].item = new_item(i);
+    for (size_t nth = 1;; nth++) {
+        heap.fail_at = failing ? heap.allocation_count + nth : 0;
+        if (mvcc__tree_build(&tree, refs, (size_t)count) == 0) break;
+        assert_true(tree.root == NULL && tree.count == 0 && heap.live_blocks == (size_t)count);
+    }
+    heap.fail_at = 0;
+}
+
+static void expect_shape_and_free(const char *expected)
+{
+    assert_string_equal(shape(), expected);
+    mvcc__tree_free(&tree);
+    test_heap_check_empty(&heap);
+}
+
+/* Each allocation fails once. */
+static void insert(int number)
+{
+    struct mvcc_path p = path_to(number);
+    struct mvcc_spare spare;
+    const size_t blocks = heap.live_blocks;
+    for (size_t nth = 1;; nth++) {
+        heap.fail_at = heap.allocation_count + nth;
+        if (mvcc__tree_reserve(&tree, &p, &spare) == 0) break;
+        assert_int_equal(heap.live_blocks, blocks);
+    }
+    heap.fail_at = 0;
+    mvcc__tree_insert(&tree, &p, &spare, new_item(number));
+}
+
+static void a_bulk_build_fills_its_nodes_evenly(void **state)
+{
+    static const struct {
+        int keys;
+        const char *shape;
+    } CASES[] = {{1, "1 "},       {56, "56 "},        {57, "29 28 "},
+                 {112, "56 56 "}, {113, "38 38 37 "}, {56 * 56 + 1, "29 28 "}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        build(CASES[i].keys, true);
+        expect_shape_and_free(CASES[i].shape);
+    }
+}
+
+static void full_nodes_split_in_halves_except_the_leaf_at_the_end(void **state)
+{
+    static const struct {
+        int keys, added; /* the keys are 2, 4, 6 and so on */
+        const char *shape;
+    } CASES[] = {{63, 1, "64 "},      {65, 1, "33 32 1 "},    {64, 65, "33 32 "},
+                 {64, 67, "32 33 "},  {64, 129, "64 1 "},     {65, 129, "32 33 1 "},
+                 {4096, 1, "33 32 "}, {4096, 4001, "33 32 "}, {4096, 4101, "32 33 "}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        build(0, false);
+        for (int n = 1; n <= CASES[i].keys; n++)
+            insert(2 * n);
+        insert(CASES[i].added);
+        expect_shape_and_free(CASES[i].shape);
+    }
+}
+
+/* Takes keys from one end until the root's other child is drawn in. */
+static void a_node_that_is_too_small_is_merged_or_evened_out(void **state)
+{
+    static const struct {
+        int children;
+        bool from_left;
+        const char *shape;
+    } CASES[] = {
+        {82, false, "56 "}, {83, false, "28 29 "}, {83, true, "56 "}, {84, true, "28 29 "}};
+    for (size_t i = 0; i < 2 * sizeof CASES / sizeof *CASES; i++) {
+        const bool from_left = CASES[i / 2].from_left;
+        const int keys = CASES[i / 2].children * (i % 2 == 0 ? 1 : NODE_FILL);
+        build(keys, false);
+        const struct mvcc_branch *root = tree.root;
+        const struct mvcc_item *border = root->low[1];
+        for (int n = 0; tree.root == root && root->low[1] == border; n++) {
+            struct mvcc_path p = path_to(from_left ? n : keys - 1 - n);
+            struct mvcc_item *it = p.leaf->items[p.slot];
+            mvcc__tree_remove(&tree, &p);
+            mvcc__item_free(&heap.alloc, it);
+        }
+        expect_shape_and_free(CASES[i / 2].shape);
+    }
+}
+
+static void any_leaf_can_be_replaced_by_a_copy(void **state)
+{
+    for (int leaves = 1; leaves <= 60; leaves += 59) {
+        build(leaves * NODE_FILL, false);
+        for (int i = 0; i < leaves; i++) {
+            struct mvcc_path p = path_to(i * NODE_FILL);
+            struct mvcc_leaf *old = p.leaf;
+            struct mvcc_leaf *copy = alloc_new(&heap.alloc, sizeof *copy);
+            *copy = *old;
+            copy->items[0] = mvcc__item_copy(&heap.alloc, old->items[0]);
+            mvcc__tree_replace_leaf(&tree, &p, copy);
+            mvcc__item_free(&heap.alloc, old->items[0]);
+            alloc_free(&heap.alloc, old, sizeof *old);
+        }
+        expect_shape_and_free(leaves == 1 ? "56 " : "30 30 ");
+    }
+}
+
+/* The end 0 is none. Revision 2 has changed the key `changed`. */
+static void expect_largest_subtree(int first, int end, int64_t rev, int changed)
+{
+    static const int SIZES[] = {60 * NODE_FILL, 30 * NODE_FILL, NODE_FILL};
+    char key[16];
+    uint32_t expected = 0;
+    uint32_t level = 3;
+    for (; expected < 3; expected++) {
+        const int after = first + SIZES[expected];
+        const bool is_old = rev > 1 || changed < first || changed >= after;
+        if (first % SIZES[expected] == 0 && (end == 0 || after <= end) && is_old) break;
+    }
+    struct mvcc_path p = path_to(first);
+    const struct bytes until = end == 0 ? BYTES_EMPTY : bytes_str(key_of(end, key));
+    assert_int_equal(mvcc__path_subtree(&tree, &p, until, rev, &level), expected < 3);
+    assert_int_equal(level, expected);
+    if (expected == 3) return;
+    const int after = first + SIZES[level];
+    assert_int_equal(mvcc__path_step_over(&tree, &p, level), after * 2 / 3 - first * 2 / 3);
+    assert_ptr_equal(p.leaf, after == SIZES[0] ? NULL : path_to(after).leaf);
+}
+
+static void a_count_steps_over_the_largest_subtree_that_it_may(void **state)
+{
+    static const int LEAVES[] = {0, 1, 2, 28, 29, 30, 31, 32, 58, 59, 60};
+    enum { CHANGED = 31 * NODE_FILL + 5, COUNT = sizeof LEAVES / sizeof *LEAVES };
+    build(60 * NODE_FILL, false);
+    const struct mvcc_path p = path_to(CHANGED);
+    mvcc__tree_changed(&tree, &p, 2, 0, 0);
+    for (int n = 0; n < (COUNT - 1) * COUNT * 8; n++) {
+        const int end = LEAVES[n / 8 % COUNT] * NODE_FILL - n / 2 % 2;
+        expect_largest_subtree(LEAVES[n / 8 / COUNT] * NODE_FILL + n / 4 % 2, end < 0 ? 1 : end,
+                               1 + n % 2, CHANGED);
+    }
+    expect_shape_and_free("30 30 ");
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(keys_come_and_go),
-                                       cmocka_unit_test(a_count_costs_the_logarithm)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(keys_come_and_go),
+        cmocka_unit_test(a_count_costs_the_logarithm),
+        cmocka_unit_test(a_bulk_build_fills_its_nodes_evenly),
+        cmocka_unit_test(full_nodes_split_in_halves_except_the_leaf_at_the_end),
+        cmocka_unit_test(a_node_that_is_too_small_is_merged_or_evened_out),
+        cmocka_unit_test(any_leaf_can_be_replaced_by_a_copy),
+        cmocka_unit_test(a_count_steps_over_the_largest_subtree_that_it_may),
+    };
     return cmocka_run_group_tests_name("mvcc tree", tests, NULL, NULL);
 }

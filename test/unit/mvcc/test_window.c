@@ -245,6 +245,157 @@ static void the_first_in_any_order_cost_little_more_than_themselves(void **state
     kit_deinit(&k);
 }
 
+/* --- every combination of options, on few keys --- */
+
+enum { FEW = 7 };
+
+static int64_t field_of(const struct mvcc_row *row, enum mvcc_sort_target target)
+{
+    const int64_t fields[] = {row->key[0], row->version, row->create, row->mod, row->key[0] % 3};
+    return fields[target];
+}
+
+static void expect_plain_answer(struct mvcc_view *v, const struct mvcc_range *all,
+                                const struct mvcc_range_opts *o, size_t slice)
+{
+    const struct mvcc_row *rows[FEW];
+    const int64_t sign = o->order == MVCC_SORT_DESCEND ? -1 : 1;
+    struct mvcc_range r;
+    size_t n = 0;
+    for (size_t i = 0; i < FEW && !o->count_only; i++) {
+        const struct mvcc_row *row = mvcc_range_row(all, i);
+        if (row->mod < o->mod_min || (o->mod_max != 0 && row->mod > o->mod_max)) continue;
+        if (row->create < o->create_min || (o->create_max != 0 && row->create > o->create_max))
+            continue;
+        size_t at = n++;
+        for (; at > 0 && sign * field_of(row, o->target) < sign * field_of(rows[at - 1], o->target);
+             at--)
+            rows[at] = rows[at - 1];
+        rows[at] = row;
+    }
+    mvcc_range_init(&r, v, o);
+    while (mvcc_range_step(&r, slice, NULL) == 1)
+        assert_in_range(mvcc_range_ready(&r), 0,
+                        !r.windowed    ? 0
+                        : o->limit > 0 ? (size_t)o->limit
+                                       : n);
+    assert_int_equal(mvcc_range_step(&r, slice, NULL), 0);
+    assert_int_equal(r.count, FEW);
+    assert_int_equal(r.more, o->limit > 0 && n > (size_t)o->limit);
+    assert_int_equal(r.row_count, r.more ? (size_t)o->limit : n);
+    for (size_t i = 0; i < r.row_count; i++)
+        same_row(mvcc_range_row(&r, i), rows[i]);
+    mvcc_range_deinit(&r);
+}
+
+static void put_few(struct kit *k)
+{
+    kit_init(k);
+    for (const char *c = "dbfagcebdbf"; *c != '\0'; c++)
+        kit_put(k, (char[]){*c, '\0'}, (char[]){(char)('0' + *c % 3), '\0'});
+}
+
+static void all_options_agree_with_a_plain_sort(void **state)
+{
+    static const int64_t LIMITS[] = {0, 1, 2, FEW - 1, FEW};
+    static const int64_t BOUNDS[] = {0, 1, 3, 6, 11};
+    struct kit k;
+    struct mvcc_view v;
+    struct mvcc_range all;
+    put_few(&k);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    mvcc_range_init(&all, &v, &(struct mvcc_range_opts){.key = ALL_KEYS, .end = ALL_KEYS});
+    kit_range_run(&k, &all, FEW);
+    for (size_t n = 0; n < (size_t)3 * 5 * 5 * 5 * 4 * 2; n++) {
+        struct mvcc_range_opts o = all.o;
+        int64_t *bounds[] = {&o.mod_min, &o.mod_max, &o.create_min, &o.create_max};
+        o.order = (enum mvcc_sort_order)(n % 3);
+        o.target = (enum mvcc_sort_target)(n / 3 % 5);
+        o.limit = LIMITS[n / 15 % 5];
+        *bounds[n / 375 % 4] = BOUNDS[n / 75 % 5];
+        o.window = n / 1500 * WINDOW;
+        o.count_only = n % 31 == 0;
+        expect_plain_answer(&v, &all, &o, 1 + n % 4);
+    }
+    mvcc_range_deinit(&all);
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
+static void a_range_takes_the_steps_and_the_memory_that_its_answer_needs(void **state)
+{
+    /* A sort moves each row once in each of its passes. */
+    const struct {
+        struct mvcc_range_opts o;
+        size_t slice, steps, allocations;
+    } RANGES[] = {{{.key = S("c")}, 9, 1, 0},
+                  {{.key = S("c"), .target = MVCC_SORT_MOD}, 9, 1, 0},
+                  {{.key = S("a"), .end = S("z"), .count_only = true}, 1, 1, 0},
+                  {{.key = S("a"), .end = S("z")}, 9, 1, 1},
+                  {{.key = S("a"), .end = S("z"), .limit = 2, .no_count = true}, 1, 3, 3},
+                  {{.key = S("a"), .end = S("e"), .order = MVCC_SORT_DESCEND}, 2, 2, 3},
+                  {{.key = S("a"), .end = S("e"), .target = MVCC_SORT_MOD}, 4, 1 + 2, 3},
+                  {{.key = S("a"), .end = S("z"), .target = MVCC_SORT_MOD}, 1, 7 + 3 * 7, 8}};
+    struct kit k;
+    struct test_heap heap;
+    struct mvcc_view v;
+    put_few(&k);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    for (size_t i = 0; i < sizeof RANGES / sizeof *RANGES; i++) {
+        struct mvcc_range r;
+        size_t steps = 1;
+        test_heap_init(&heap);
+        k.alloc = heap.alloc;
+        mvcc_range_init(&r, &v, &RANGES[i].o);
+        while (mvcc_range_step(&r, RANGES[i].slice, NULL) == 1)
+            steps++;
+        mvcc_range_deinit(&r);
+        test_heap_check_empty(&heap);
+        assert_int_equal(steps, RANGES[i].steps);
+        assert_int_equal(heap.allocation_count, RANGES[i].allocations);
+    }
+    k.alloc = plain_heap;
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
+static bool gets_a_turn(struct mvcc_view *v, enum mvcc_sort_target target)
+{
+    struct mvcc_range r;
+    mvcc_range_init(&r, v, &(struct mvcc_range_opts){.key = S("a"), .target = target});
+    const int rc = mvcc_range_step(&r, 9, NULL);
+    assert_int_equal(rc, r.count == 0);
+    mvcc_range_deinit(&r);
+    return rc == 0;
+}
+
+static void only_so_many_sorts_by_value_run_at_once_and_an_entry_never_waits(void **state)
+{
+    static struct mvcc_range sorts[VALUE_SORTS_MAX];
+    const struct mvcc_range_opts o = {.key = ALL_KEYS, .end = ALL_KEYS, .target = MVCC_SORT_VALUE};
+    struct kit k;
+    struct mvcc_view v, of_entry;
+    put_few(&k);
+    mvcc_entry_begin(k.m);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    assert_int_equal(mvcc_view_open_entry(k.m, 0, &of_entry), 0);
+    for (size_t i = 0; i < VALUE_SORTS_MAX; i++) {
+        assert_true(gets_a_turn(&v, MVCC_SORT_VALUE));
+        mvcc_range_init(&sorts[i], &v, &o);
+        assert_int_equal(mvcc_range_step(&sorts[i], 1, NULL), 1);
+    }
+    assert_true(gets_a_turn(&v, MVCC_SORT_MOD) && gets_a_turn(&of_entry, MVCC_SORT_VALUE));
+    assert_false(gets_a_turn(&v, MVCC_SORT_VALUE));
+    kit_range_run(&k, &sorts[0], 1);
+    assert_true(gets_a_turn(&v, MVCC_SORT_VALUE));
+    for (size_t i = 0; i < VALUE_SORTS_MAX; i++)
+        mvcc_range_deinit(&sorts[i]);
+    assert_int_equal(k.m->value_sorts, 0);
+    mvcc_view_close(&v);
+    mvcc_view_close(&of_entry);
+    kit_deinit(&k);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -252,6 +403,9 @@ int main(void)
         cmocka_unit_test(both_walks_find_what_one_would_keep),
         cmocka_unit_test(what_fits_into_the_window_is_kept),
         cmocka_unit_test(a_long_answer_costs_a_window),
+        cmocka_unit_test(all_options_agree_with_a_plain_sort),
+        cmocka_unit_test(a_range_takes_the_steps_and_the_memory_that_its_answer_needs),
+        cmocka_unit_test(only_so_many_sorts_by_value_run_at_once_and_an_entry_never_waits),
     };
     return cmocka_run_group_tests_name("mvcc window", tests, NULL, NULL);
 }
