@@ -132,6 +132,11 @@ static void test_the_longest_ttl_does_not_overflow(void **state)
     assert_true(lease_find(w.t, 1, &info));
     assert_true(info.expiry_ns > w.now_ns);
     assert_true(info.expiry_ns < LEASE_FOREVER);
+    promote(&w, INT64_MAX / 2);
+    assert_int_equal(lease_next_expiry(w.t), LEASE_FOREVER - 1);
+    w.now_ns = INT64_MAX / 2;
+    promote(&w, 0);
+    assert_int_equal(lease_next_expiry(w.t), LEASE_FOREVER - 1);
     world_close(&w);
 }
 
@@ -488,6 +493,57 @@ static void test_each_crowd_of_leases_is_spread_by_itself(void **state)
     world_close(&w);
 }
 
+static void test_a_scan_hands_out_no_more_than_it_is_asked_for(void **state)
+{
+    struct world w;
+    struct lease_checkpoint due[3];
+    lease_id out[3];
+    world_open(&w, 5 * S);
+    promote(&w, 0);
+    for (lease_id id = 1; id <= 3; id++)
+        grant(&w, id, 20);
+    for (size_t left = 2; left > 0; left--)
+        assert_int_equal(lease_checkpoints_due(w.t, w.now_ns + 5 * S, due, 2), left);
+    for (size_t left = 2; left > 0; left--)
+        assert_int_equal(lease_expired(w.t, w.now_ns + 20 * S, out, 2), left);
+    world_close(&w);
+}
+
+static void test_the_smallest_crowd_is_spread_until_it_is_renewed(void **state)
+{
+    struct world w;
+    struct lease_info info;
+    size_t delayed = 0;
+    world_open(&w, 0);
+    for (lease_id id = 1; id <= LEASE_SPREAD_COUNT_MIN; id++)
+        grant(&w, id, 10);
+    lease_promote(w.t, S, w.now_ns);
+    for (size_t steps = 0; !lease_promote_step(w.t, 1); steps++)
+        assert_in_range(steps, 0, 5 * LEASE_SPREAD_COUNT_MIN);
+    for (size_t cursor = 0; lease_next(w.t, &cursor, &info);)
+        delayed += info.expiry_ns > w.now_ns + 11 * S;
+    assert_int_equal(delayed, LEASE_SPREAD_COUNT_MIN - LEASE_SPREAD_PER_SECOND);
+    renew_all(&w, LEASE_SPREAD_COUNT_MIN, w.now_ns + 11 * S);
+    world_close(&w);
+}
+
+static void test_only_a_table_with_checkpoints_keeps_room_for_them(void **state)
+{
+    size_t bytes[2];
+    for (int on = 0; on < 2; on++) {
+        struct world w;
+        int64_t ttl_s;
+        world_open(&w, on);
+        promote(&w, 0);
+        grant(&w, 1, 10);
+        bytes[on] = w.heap.live_bytes;
+        assert_true(lease_checkpoint(w.t, 1, 1, w.now_ns));
+        assert_int_equal(lease_renew(w.t, 1, w.now_ns, &ttl_s), on == 1 ? E_BUSY : 0);
+        world_close(&w);
+    }
+    assert_true(bytes[0] < bytes[1]);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -506,6 +562,9 @@ int main(void)
         cmocka_unit_test(test_random_times_match_a_model),
         cmocka_unit_test(test_a_million_leases_fit),
         cmocka_unit_test(test_each_crowd_of_leases_is_spread_by_itself),
+        cmocka_unit_test(test_a_scan_hands_out_no_more_than_it_is_asked_for),
+        cmocka_unit_test(test_the_smallest_crowd_is_spread_until_it_is_renewed),
+        cmocka_unit_test(test_only_a_table_with_checkpoints_keeps_room_for_them),
     };
     return cmocka_run_group_tests_name("lease: expiry", tests, NULL, NULL);
 }

@@ -62,6 +62,7 @@ static void test_load_takes_rows_back(void **state)
     assert_int_equal(lease_load(w.t, bytes_of(row, sizeof row), &em), E_CORRUPT);
     assert_non_null(strstr(em.text, "stored twice"));
     assert_int_equal(lease_load(w.t, bytes_str("\x08"), &em), E_CORRUPT);
+    assert_string_equal(em.text, "cannot decode a row of the lease bucket");
     assert_int_equal(lease_load(w.t, BYTES_EMPTY, &em), E_CORRUPT);
     world_close(&w);
 }
@@ -252,6 +253,8 @@ static void model_step(struct world *w, struct model *m, struct prng *p)
 
 static void model_compare(const struct world *w, const struct model *m)
 {
+    struct lease_stats stats;
+    size_t key_count = 0;
     for (size_t i = 0; i < MODEL_IDS; i++) {
         lease_id id = (lease_id)i + 1;
         struct lease_info info = {0};
@@ -272,7 +275,11 @@ static void model_compare(const struct world *w, const struct model *m)
             if (more) assert_ptr_equal(key.data, next.data);
         }
         assert_int_equal(n, 0);
+        assert_int_equal(lease_key_after(w->t, id, BYTES_EMPTY, &key), info.key_count > 0);
+        key_count += info.key_count;
     }
+    lease_get_stats(w->t, &stats);
+    assert_int_equal(stats.key_count, key_count);
     for (size_t k = 0; k < MODEL_KEYS; k++) {
         char text[8];
         assert_int_equal(lease_of_key(w->t, model_key(text, k)), m->of[k]);
@@ -316,6 +323,49 @@ static void test_the_hash_that_clients_cannot_aim_at_is_siphash(void **state)
     assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 7)), 0xd3927d989bb11140);
     assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 8)), 0x369095118d299a8e);
     assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 15)), 0xd320d86d2a519956);
+    assert_int_equal(lease__siphash(BYTES, bytes_of(BYTES, 16)), 0xcc4fdd1a7d908b66);
+}
+
+static void test_ids_are_hashed_as_their_row_keys_with_the_seed(void **state)
+{
+    struct world w;
+    world_open(&w, 0);
+    assert_int_equal(lease__id_hash(w.t, 0x3132333435363738),
+                     lease__siphash(world_config(0).hash_seed, bytes_str("12345678")));
+    world_close(&w);
+}
+
+static void test_the_keys_of_a_lease_stay_a_heap_by_their_hashes(void **state)
+{
+    struct world w;
+    struct bytes key;
+    char text[8];
+    world_open(&w, 0);
+    grant(&w, 1, 10);
+    for (size_t k = 0; k < MODEL_KEYS; k++)
+        assert_int_equal(lease_attach(w.t, 1, model_key(text, k)), 0);
+    for (size_t k = 0; k < MODEL_KEYS; k += 3)
+        lease_detach(w.t, model_key(text, k));
+    assert_true(lease_key_first(w.t, 1, &key));
+    do {
+        const struct lease_key *k = (const void *)(key.data - offsetof(struct lease_key, data));
+        assert_true(k->up == NULL || k->up->hash > k->hash);
+    } while (lease_key_next(&key));
+    world_close(&w);
+}
+
+static void test_a_vector_takes_the_chunks_that_it_needs_and_returns_them(void **state)
+{
+    struct test_heap heap;
+    struct lease_vec v = {0};
+    test_heap_init(&heap);
+    for (size_t chunks = 0; chunks < 20; chunks++) {
+        assert_int_equal(lease__vec_reserve(&heap.alloc, &v, chunks * LEASE_VEC_CHUNK), 0);
+        assert_int_equal(v.chunk_count, chunks);
+    }
+    lease__vec_deinit(&heap.alloc, &v);
+    assert_null(v.chunks);
+    test_heap_check_empty(&heap);
 }
 
 int main(void)
@@ -334,6 +384,9 @@ int main(void)
         cmocka_unit_test(test_every_failed_allocation_changes_nothing),
         cmocka_unit_test(test_random_steps_match_a_model),
         cmocka_unit_test(test_the_hash_that_clients_cannot_aim_at_is_siphash),
+        cmocka_unit_test(test_ids_are_hashed_as_their_row_keys_with_the_seed),
+        cmocka_unit_test(test_the_keys_of_a_lease_stay_a_heap_by_their_hashes),
+        cmocka_unit_test(test_a_vector_takes_the_chunks_that_it_needs_and_returns_them),
     };
     return cmocka_run_group_tests_name("lease: table", tests, NULL, NULL);
 }
