@@ -196,11 +196,7 @@ static bool promote_spread(struct lease_table *t)
     if (p->at == 0) return false;
     struct lease *l = heap_at(&t->expiries, --p->at);
     int64_t left_ns = l->expiry_ns - p->now_ns;
-    if (p->at + 1 == t->ids.count) { /* the first one opens the first window */
-        p->base_ns = left_ns;
-        p->window_ns = left_ns + LEASE_NS_PER_S;
-    }
-    if (left_ns > p->window_ns) {
+    if (left_ns > p->window_ns) { /* also for the first lease, since the window begins at 0 */
         p->base_ns = left_ns;
         p->window_ns = left_ns + LEASE_NS_PER_S;
         p->window_used = 1;
@@ -271,8 +267,6 @@ bool lease_promote_step(struct lease_table *t, size_t steps)
 void lease_demote(struct lease_table *t)
 {
     t->phase = LEASE_DEMOTED;
-    t->expiries.count = 0;
-    t->checkpoints.count = 0;
 }
 
 bool lease_is_primary(const struct lease_table *t)

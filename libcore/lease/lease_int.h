@@ -129,7 +129,7 @@ struct lease *lease__lookup(const struct lease_table *t, lease_id id);
 
 /* ---- lease_keys.c ---- */
 
-/* Frees all keys of the table (the trees are left dangling). */
+/* Frees all keys of the table (the trees and the hash are left dangling). */
 void lease__keys_free(struct lease_table *t);
 
 /* ---- lease_expiry.c ---- */

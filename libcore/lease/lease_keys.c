@@ -81,8 +81,6 @@ void lease__keys_free(struct lease_table *t)
             k = next;
         }
     }
-    t->keys.bucket_count = 0;
-    t->keys.count = 0;
 }
 
 /* ---- the treap ------------------------------------------------------------------------------- */
