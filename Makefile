@@ -41,7 +41,7 @@ CROSS := $(patsubst %gcc,%,$(filter %-linux-gnu-gcc,$(notdir $(CC))))
 PKG_CONFIG ?= $(CROSS)pkg-config
 
 # ---- version ------------------------------------------------------------------------------------
-VERSION := 0.8.0
+VERSION := 0.9.0
 # The commit and its time. In a source archive, git has written them into doc/packaging/commit.
 COMMIT_INFO := $(shell grep -sv Format doc/packaging/commit || \
     { test -e .git && git log -1 --format='%H %ct' 2>/dev/null; } || echo unknown 0)

@@ -1,7 +1,7 @@
 # Three members on one machine, for development: `docker compose up --wait`. Set the image first.
 # There is no TLS, so the client ports are published on loopback only.
 x-member: &member
-  image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+  image: registry.example.org/etcd-c/etcd:3.7.5-c.0.9.0
   user: "65534:65534"
   restart: unless-stopped
   environment:

@@ -42,7 +42,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+              image: registry.example.org/etcd-c/etcd:3.7.5-c.0.9.0
               env:
                 - name: NAMESPACE
                   valueFrom: {fieldRef: {fieldPath: metadata.namespace}}

@@ -50,7 +50,7 @@ items:
                 - {name: NUMBER, value: *number}
                 - {name: FILE, value: *file}
               command: [etcd-utl, snapshot, restore, /restore/etcd/$(FILE), --dry-run, --data-dir=/tmp/unused]
-              image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+              image: registry.example.org/etcd-c/etcd:3.7.5-c.0.9.0
               resources:
                 requests: {cpu: 10m, memory: 64Mi}
                 limits: {memory: 2Gi}
@@ -75,7 +75,7 @@ items:
                 - --key-file=/etc/etcd/etcd.key
                 - --trusted-ca-file=/etc/etcd/ca.crt
                 - --common-name=etcd
-              image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+              image: registry.example.org/etcd-c/etcd:3.7.5-c.0.9.0
               resources:
                 requests: {cpu: 10m, memory: 64Mi}
                 limits: {memory: 2Gi}

@@ -60,7 +60,7 @@ spec:
                 matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+          image: registry.example.org/etcd-c/etcd:3.7.5-c.0.9.0
           envFrom:
             - configMapRef: {name: etcd, optional: true}
           env:
@@ -192,7 +192,7 @@ spec:
       containers:
         - name: setup
           command: [etcd, pod, setup, --name=etcd, --stay]
-          image: registry.example.org/etcd-c/etcd:3.7.5-c.0.8.0
+          image: registry.example.org/etcd-c/etcd:3.7.5-c.0.9.0
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 2Gi}
