@@ -119,7 +119,7 @@ static bool give_one(struct watch_shard *s, struct watch_group *g, struct watch_
     if (g->pairing.watcher != NULL) return false;
     if (rc == 0) rc = send_pieces(s, g, w);
     if (rc == E_AGAIN && (g->deferred || watch__may_sleep(g))) return false;
-    if (rc == E_INTR) rc = E_NOMEM; /* a view was too old: once more */
+    if (rc == E_INTR || rc == E_BUSY) rc = E_NOMEM; /* a broken pin, or too many reads: once more */
     if (rc < 0) mark_leaving(w, rc, first);
     return true;
 }

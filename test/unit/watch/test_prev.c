@@ -92,6 +92,17 @@ static void test_a_large_deletion_is_one_response_of_many_steps(void **state)
     assert_int_equal(r.events, KEYS);
 }
 
+static void test_a_watcher_waits_for_a_store_with_too_many_reads(void **state)
+{
+    watch(names[0], NULL, 0, true);
+    (void)kit_del(&r.k, names[0]);
+    rig_publish(&r, NULL, true);
+    r.quiet = false;
+    r.k.backend.fail_begin = E_BUSY;
+    rig_expect(&r, "1:r3 -k000<v; ");
+    assert_int_equal(r.k.backend.fail_begin, 0);
+}
+
 static void test_watchers_of_single_keys_share_the_budget_of_a_step(void **state)
 {
     r.shard->opts.live_prev_rows_max = KEYS; /* they stay in one group */
@@ -517,6 +528,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(test_a_large_deletion_is_one_response_of_many_steps),
+        CASE(test_a_watcher_waits_for_a_store_with_too_many_reads),
         CASE(test_watchers_of_single_keys_share_the_budget_of_a_step),
         CASE(test_a_watcher_that_comes_in_a_pause_gets_that_revision),
         CASE(test_no_progress_notice_takes_a_watcher_back),
