@@ -11,6 +11,7 @@
 
 #include "base/prng.h"
 #include "pb/wire.h"
+#include "test_heap.h"
 #include "watch/watch.h"
 
 enum { KEYS = 24, SHARDS = 2, STREAMS = 4, WATCHERS = 40, ROOM_MAX = 12 };
@@ -41,6 +42,7 @@ struct model_stream {
 
 struct model {
     struct kit k;
+    struct test_heap heap;
     struct prng prng;
     struct watch_shard *shards[SHARDS]; /* with an even seed, the first has all streams */
     struct watch_large_set large;
@@ -524,6 +526,11 @@ static void check_all(struct model *m)
         if (!w->used || w->overtaken) continue;
         const struct event *e = next_event(m, w, INT64_MAX);
         if (e != NULL) fault(m, "never sent", e->main, w->got);
+        if (watch_is_current(&w->w) != (w->w.start <= m->told + 1))
+            fault(m, "current, or not, at rest", w->w.start, m->told);
+    }
+    for (const struct model_stream *s = m->streams; s < m->streams + STREAMS; s++) {
+        if (s->owed > 0 && s->st.future_count == 0) fault(m, "progress is owed", s->owed, 0);
     }
     for (size_t i = 0; i < SHARDS; i++) {
         if (watch_shard_position(m->shards[i]) != mvcc_revision(m->k.m))
@@ -535,7 +542,10 @@ static void check_all(struct model *m)
 static void model_init(struct model *m, uint64_t seed)
 {
     *m = (struct model){.cold = seed % 5 >= 3, .cold_one_in = seed % 7 < 2 ? 1 : 6};
-    kit_init(&m->k);
+    test_heap_init(&m->heap);
+    kit_prepare(&m->k);
+    m->k.alloc = m->heap.alloc;
+    kit_open(&m->k);
     m->k.backend.face.is_cached = is_never_cached;
     prng_init(&m->prng, seed);
     struct watch_opts o = {.mvcc = m->k.m,
@@ -576,7 +586,9 @@ static void model_deinit(struct model *m)
     watch_large_set_deinit(&m->large);
     checked_lock_expect_free(&m->large_checked);
     free(m->events);
+    assert_int_equal(m->k.backend.open_reads, 0);
     kit_deinit(&m->k);
+    test_heap_check_empty(&m->heap);
 }
 
 /* Until `events` events are written; the fault is in m->fault. */

@@ -1,6 +1,7 @@
 /* The model over random runs, with as many events as WATCH_EVENTS or else the form says. */
 #include "model.h"
 
+#include "audit.h"
 #include "form.h"
 
 static size_t events_wanted(void)
@@ -43,8 +44,70 @@ static void test_random_runs(void **state)
                 blocked > often && prevs > 1000 && waits > often && cold_tests > often);
 }
 
+/* One of the next allocations fails, or a read of the store. */
+static void step_into_a_failure(struct model *m)
+{
+    if (pick(m, 4) != 0) {
+        m->heap.fail_at = m->heap.allocation_count + 1 + pick(m, 4);
+        m->heap.fail_on = pick(m, 4) == 0;
+    } else if (pick(m, 2) == 0) {
+        m->k.backend.fail_in = 1 + pick(m, 4);
+    } else {
+        m->k.backend.fail_begin = E_BUSY;
+    }
+    step(m);
+    m->heap.fail_at = m->k.backend.fail_in = 0;
+    m->k.backend.fail_begin = 0;
+}
+
+static void act_roughly(struct model *m)
+{
+    struct watch_shard *s = m->shards[pick(m, SHARDS)];
+    const uint64_t what = pick(m, 100);
+    if (what < 15) {
+        step_into_a_failure(m);
+    } else if (what < 25) {
+        come_or_go(m);
+    } else if (what < 27) {
+        watch_shard_hold(s, pick(m, 4) == 0);
+    } else if (what < 28) {
+        watch_shard_admit(s);
+    } else if (what < 29) {
+        watch_shard_trim(s);
+    } else if (what < 30) {
+        store(m);
+    } else {
+        act(m);
+    }
+}
+
+static void failures_and_tight_budgets_lose_nothing_and_keep_the_accounts(void **state)
+{
+    static struct model m;
+    for (uint64_t seed = 1; seed <= form_pick(12, 200); seed++) {
+        model_init(&m, seed);
+        for (size_t i = 0; i < SHARDS; i++) {
+            m.shards[i]->opts.gathers = seed % 3 == 0;
+            m.shards[i]->opts.sleeping_bytes_max = (size_t)1024 << (seed % 6 * 2);
+        }
+        while (m.count < 500 && m.fault[0] == '\0') {
+            act_roughly(&m);
+            audit(&m);
+        }
+        for (size_t i = 0; i < SHARDS; i++) {
+            watch_shard_hold(m.shards[i], false);
+            watch_shard_admit(m.shards[i]);
+        }
+        model_run(&m, 0);
+        if (m.fault[0] != '\0') fail_msg("seed %d: %s", (int)seed, m.fault);
+        model_deinit(&m);
+    }
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_random_runs)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_random_runs),
+        cmocka_unit_test(failures_and_tight_budgets_lose_nothing_and_keep_the_accounts)};
     return cmocka_run_group_tests_name("watch model", tests, NULL, NULL);
 }
