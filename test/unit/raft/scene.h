@@ -16,7 +16,7 @@
 #define TELL(call) (SAY("> %s\n", #call), (call), finish(0))
 #define MSG(kind, ...)                                                                             \
     (SAY("> %s %s\n", #kind, #__VA_ARGS__),                                                        \
-     finish(step(&(struct raft_message){RAFT_MSG_##kind, .to = 1, __VA_ARGS__})))
+     finish(step(&(struct raft_message){RAFT_MSG_##kind, __VA_ARGS__})))
 #define BYTES(literal) bytes_of(literal, sizeof(literal) - 1)
 
 enum { WRITES_MAX = 4, FACTS_MAX = 16, FACT_BYTES_MAX = 64 };
@@ -37,6 +37,13 @@ static bool quiet; /* the next member has no log */
 static char shown[FACTS_MAX][FACT_BYTES_MAX];
 static size_t fact_count, change_count;
 
+static inline struct raft_status status(void)
+{
+    struct raft_status st;
+    raft_status(r, &st);
+    return st;
+}
+
 static inline bool lacks_memory(int rc)
 {
     result = rc;
@@ -53,7 +60,7 @@ static inline void say_message(const struct raft_message *m)
 {
     SAY("send %s to %d: term %d, log %d/%d, commit %d", raft_message_name(m->type), (int)m->to,
         (int)m->term, (int)m->log_term, (int)m->index, (int)m->commit);
-    if (m->from != 1) SAY(", from %d", (int)m->from);
+    if (m->from != status().id) SAY(", from %d", (int)m->from);
     if (m->entry_count > 0) SAY(", %zu entries", m->entry_count);
     if (m->reject) SAY(", rejected with hint %d", (int)m->reject_hint);
     if (m->context_len > 0) SAY(", context %d of %d", m->context[0], m->context_len);
@@ -121,8 +128,7 @@ static inline void say_changes(void)
     static const char *const ROLES[] = {"follower", "candidate", "leader", "pre-candidate"};
     static const char *const FLOWS[] = {"probe", "replicate", "snapshot"};
     struct raft_progress_status others[RAFT_FOLLOWERS_MAX];
-    struct raft_status st;
-    raft_status(r, &st);
+    const struct raft_status st = status();
     fact_count = change_count = 0;
     fact("%s under %d", ROLES[st.state], (int)st.lead);
     fact("transferee %d", (int)st.transferee);
@@ -183,10 +189,10 @@ static inline void begin(const char *scene, struct raft_opts opts)
     end();
     test_heap_init(&own_heap);
     blob = rcbuf_copy(&own_heap.alloc, BYTES("b"));
-    opts.id = 1;
+    if (opts.id == 0) opts.id = 1;
     opts.election_tick = 3;
     opts.heartbeat_tick = 2;
-    opts.inflight_count_max = 2;
+    if (opts.inflight_count_max == 0) opts.inflight_count_max = 2;
     if (opts.message_bytes_max == 0) opts.message_bytes_max = 100;
     opts.alloc = &heap.alloc;
     opts.log = quiet ? NULL : &said.face;
@@ -252,6 +258,24 @@ static inline int loaded(const struct raft_entry *entries, size_t count)
     struct raft_entry *copy = NULL;
     assert_int_equal(TWICE(raft_entries_copy(&heap.alloc, entries, count, &copy)), 0);
     return TWICE(raft_loaded(r, &last_load, 0, copy, count));
+}
+
+/* For a case that looks at the member itself, and not at `said`. */
+#define CASE(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+
+static inline int setup(void **state)
+{
+    test_heap_init(&heap);
+    log_lines_init(&said);
+    quiet = true;
+    begin("", (struct raft_opts){0});
+    return 0;
+}
+
+static inline int teardown(void **state)
+{
+    end();
+    return 0;
 }
 
 #endif

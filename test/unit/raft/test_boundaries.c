@@ -1,10 +1,10 @@
 /* The last value that raft takes and the first that it refuses: in messages, restored logs and
  * configurations, and on its clock. */
 #include "base/limits.h"
+#include "raft/raft_infer_int.h"
 #include "raft/raft_int.h"
 #include "scene.h"
 
-#define CASE(test)   cmocka_unit_test_setup_teardown(test, setup, teardown)
 #define COUNT(array) (sizeof(array) / sizeof *(array))
 #define ENTRIES(...)                                                                               \
     .entries = (struct raft_entry[]){__VA_ARGS__},                                                 \
@@ -14,28 +14,6 @@
     FROM_2(SNAP), .term = 2, .snapshot = (&(struct raft_snapshot){.meta = {__VA_ARGS__}})
 
 static const struct raft_opts PLAIN;
-
-static int setup(void **state)
-{
-    test_heap_init(&heap);
-    log_lines_init(&said);
-    quiet = true;
-    begin("", PLAIN);
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    end();
-    return 0;
-}
-
-static struct raft_status status(void)
-{
-    struct raft_status st;
-    raft_status(r, &st);
-    return st;
-}
 
 /* Starts member 1 anew. It has the scenes' timers. */
 static int restart(const struct raft_restored *in)
@@ -103,6 +81,7 @@ static void test_a_message_is_refused_from_the_first_value_that_no_member_sends(
         {E_INVAL, {FROM_2(APP), .term = 2, .log_term = 1}},
         /* The committed entry has term 1. */
         {E_INVAL, {FROM_2(APP), .term = 2, .log_term = 2, .index = 1}},
+        {0, {FROM_2(VOTE), .term = 2, .log_term = 2, .index = 1}},
         {0, {SNAPSHOT(end_index, .term = 2)}},
         {E_INVAL, {SNAPSHOT(end_index + 1, .term = 2)}},
         {E_INVAL, {SNAPSHOT(0, .term = 2)}},
@@ -147,11 +126,42 @@ static void test_a_restored_log_must_agree_with_its_state(void **state)
 
 static void test_the_last_term_allows_no_campaign(void **state)
 {
+    quiet = false;
+    begin("", PLAIN);
     MSG(HEARTBEAT, .from = 2, .term = RAFT_TERM_MAX - 1);
     for (int i = 0; i < 2; i++) {
         DO(raft_campaign(r));
         assert_int_equal(status().hard_state.term, RAFT_TERM_MAX);
     }
+    assert_non_null(strstr(said.text, "warn: 1 cannot campaign: no term is left after"));
+}
+
+static void test_an_empty_log_hints_at_its_start(void **state)
+{
+    assert_int_equal(restart(&(struct raft_restored){0}), 0);
+    assert_non_null(strstr(said.text, "[peers: [], "));
+    MSG(APP, .from = 2, .term = 1, .log_term = 1, .index = 5);
+    assert_non_null(strstr(said.text, "log 0/5, commit 0, rejected with hint 0\n"));
+}
+
+static void test_only_a_higher_commit_index_ends_a_campaign(void **state)
+{
+    DO(raft_campaign(r));
+    raft_learn_commit(r, 1, 1, 3);
+    assert_int_equal(status().state, RAFT_CANDIDATE);
+    raft_learn_commit(r, 2, 2, 3);
+    assert_int_equal(status().state, RAFT_FOLLOWER);
+    assert_int_equal(status().lead, 0);
+}
+
+static void test_a_new_leader_or_role_alone_is_work(void **state)
+{
+    MSG(HEARTBEAT, .from = 2, .term = 2);
+    assert_int_equal(raft_forget_leader(r), 0);
+    assert_true(raft_has_work(r));
+    DO(raft_campaign(r));
+    assert_int_equal(raft_replace_conf(r, raft_conf(r), &em), 0);
+    assert_true(raft_has_work(r));
 }
 
 /* ---- the clock ---- */
@@ -211,9 +221,31 @@ static void test_a_lease_lasts_for_the_shortest_timeout(void **state)
     }
 }
 
+static void test_skipped_ticks_end_no_lease(void **state)
+{
+    for (uint32_t skipped = 2; skipped <= 4; skipped++) {
+        begin("", (struct raft_opts){.check_quorum = true});
+        MSG(HEARTBEAT, .from = 2, .term = 2);
+        raft_set_election_timeout(r, 3);
+        DO(ticks(1));
+        raft_skip_ticks(r, skipped);
+        MSG(VOTE, .from = 3, .term = 3);
+        assert_int_equal(status().hard_state.term, 2);
+    }
+}
+
 static void test_a_leader_beats_and_checks_its_quorum_at_even_intervals(void **state)
 {
-    lead("", (struct raft_opts){.check_quorum = true});
+    struct raft_progress_status own;
+    begin("", (struct raft_opts){.check_quorum = true});
+    DO(raft_campaign(r));
+    DO(ticks(2));
+    disk_waits = true;
+    MSG(VOTE_RESP, .from = 2, .term = 3);
+    assert_int_equal(raft_progress(r, 1, &own), 0);
+    assert_true(own.state == RAFT_REPLICATE && own.recent_active);
+    disk_waits = false;
+    MSG(APP_RESP, .from = 2, .term = 3, .index = 3);
     raft_skip_ticks(r, 2);
     assert_int_equal(idle_ticks(5), 2);
     assert_int_equal(idle_ticks(5), 2);
@@ -287,6 +319,38 @@ static void test_a_configuration_is_replaced_only_by_a_possible_one(void **state
     assert_string_equal(em.text, "conf state is inconsistent");
 }
 
+static void test_learners_are_passed_over_among_the_voters(void **state)
+{
+    struct raft_restored in = {
+        .snapshot.conf = {{1, 3, 4}, {2}, .voter_count = 3, .learner_count = 1}};
+    assert_int_equal(restart(&in), 0);
+    assert_non_null(strstr(said.text, "[peers: [1,3,4], "));
+    for (raft_id id = 0; id <= 5; id++)
+        assert_int_equal(raft_is_voter(r, id), id == 1 || id == 3 || id == 4);
+    DO(raft_campaign(r));
+    assert_non_null(strstr(said.text, "send MsgVote to 4"));
+    /* A voter that is added during the campaign has not answered yet. */
+    assert_int_equal(change(RAFT_CONF_AUTO, RAFT_CONF_ADD_NODE, 5), 0);
+    MSG(VOTE_RESP, .from = 3, .term = 1);
+    assert_non_null(strstr(said.text, "has received 2 MsgVoteResp votes and 0 vote rejections"));
+    for (uint32_t count = 0; count < 3; count++) {
+        in.snapshot.conf = (struct raft_conf_state){{1, 2}, .voter_count = count};
+        assert_int_equal(restart(&in), 0);
+        assert_int_equal(raft_follower_count(r), count == 2);
+        in.snapshot.conf.voters[0] = 9;
+        assert_int_equal(raft_conf_state_eq(raft_conf(r), &in.snapshot.conf), count == 0);
+    }
+}
+
+static void test_a_change_without_an_id_was_not_proposed(void **state)
+{
+    struct raft_entry e = {.type = RAFT_ENTRY_CONF_CHANGE};
+    assert_false(raft__change_was_proposed(&e));
+    e.data = rcbuf_copy(&heap.alloc, BYTES("\x18\x02"));
+    assert_false(raft__change_was_proposed(&e));
+    rcbuf_unref(e.data);
+}
+
 static void test_long_texts_are_cut(void **state)
 {
     struct raft_restored in = {0};
@@ -306,7 +370,7 @@ static void test_long_texts_are_cut(void **state)
     rcbuf_unref(e.data);
 }
 
-/* ---- entries and reads ---- */
+/* ---- entries ---- */
 
 static void test_an_entry_counts_as_its_protobuf_form(void **state)
 {
@@ -331,21 +395,69 @@ static void test_only_entries_in_memory_can_be_looked_at(void **state)
     }
 }
 
+static void test_a_load_has_a_bounded_number_of_entries(void **state)
+{
+    for (raft_index lo = 975; lo <= 978; lo++) {
+        const struct raft_restored in = {
+            {2, 0, 2000}, true, .snapshot = snapshot(2, 2000, 1)->meta};
+        assert_int_equal(restart(&in), 0);
+        DO(raft_campaign(r));
+        MSG(VOTE_RESP, .from = 2, .term = 3);
+        MSG(APP_RESP, .from = 2, .term = 3, .index = 2000, .reject = true, .reject_hint = lo);
+        assert_int_equal(last_load.lo, lo);
+        assert_int_equal(last_load.hi, lo < 977 ? lo + RAFT_LOAD_ENTRIES_MAX : 2001);
+    }
+}
+
+/* A follower commits no further than the entries that it was sent. */
+static void test_a_commit_index_is_sent_only_if_the_follower_can_use_it(void **state)
+{
+    struct raft__progress pr = {
+        .id = 2, .match = 3, .next = 9, .sent_commit = 8, .state = RAFT_REPLICATE};
+    raft__progress_probe(&pr);
+    assert_int_equal(pr.sent_commit, 3);
+    for (pr.next = 4; pr.next <= 5; pr.next++) {
+        assert_false(raft__progress_can_bump_commit(&pr, 3));
+        assert_int_equal(raft__progress_can_bump_commit(&pr, 4), pr.next == 5);
+    }
+    pr.sent_commit = 8;
+    assert_true(raft__progress_decrease(&pr, 5, 4));
+    assert_int_equal(pr.sent_commit, 4);
+}
+
+static void test_a_progress_is_described_as_upstream_does(void **state)
+{
+    const struct raft__progress pr = {
+        .match = 1, .next = 2, .pending_snapshot = 1, .inflight_count = 1};
+    char text[RAFT__PROGRESS_TEXT_MAX];
+    assert_string_equal(raft__progress_text(&pr, &(struct raft__limits){1, 0}, text),
+                        "StateProbe match=1 next=2 pendingSnap=1 inactive inflight=1[full]");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(test_a_message_is_refused_from_the_first_value_that_no_member_sends),
         CASE(test_a_restored_log_must_agree_with_its_state),
         CASE(test_the_last_term_allows_no_campaign),
+        CASE(test_an_empty_log_hints_at_its_start),
+        CASE(test_only_a_higher_commit_index_ends_a_campaign),
+        CASE(test_a_new_leader_or_role_alone_is_work),
         CASE(test_a_leader_or_a_vote_restarts_the_timeout_and_a_pre_vote_does_not),
         CASE(test_skipped_ticks_leave_at_least_one),
         CASE(test_a_lease_lasts_for_the_shortest_timeout),
+        CASE(test_skipped_ticks_end_no_lease),
         CASE(test_a_leader_beats_and_checks_its_quorum_at_even_intervals),
         CASE(test_a_full_list_takes_no_further_member),
         CASE(test_a_configuration_is_replaced_only_by_a_possible_one),
+        CASE(test_learners_are_passed_over_among_the_voters),
+        CASE(test_a_change_without_an_id_was_not_proposed),
         CASE(test_long_texts_are_cut),
         CASE(test_an_entry_counts_as_its_protobuf_form),
         CASE(test_only_entries_in_memory_can_be_looked_at),
+        CASE(test_a_load_has_a_bounded_number_of_entries),
+        CASE(test_a_commit_index_is_sent_only_if_the_follower_can_use_it),
+        CASE(test_a_progress_is_described_as_upstream_does),
     };
     return cmocka_run_group_tests_name("raft: boundaries", tests, NULL, NULL);
 }

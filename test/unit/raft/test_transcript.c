@@ -43,6 +43,7 @@ static void following(void)
         .entry_count = 1);
     MSG(HEARTBEAT, .from = 2, .term = 3, .commit = 3);
     DO(raft_propose_marked(r, entry(0, 0), 1));
+    DO(put("a"));
     DO(raft_transfer_leader(r, 3));
     TELL(raft_learn_commit(r, 2, 3, 3));
     DO(raft_forget_leader(r));
@@ -55,6 +56,9 @@ static void following(void)
     MSG(HEARTBEAT, .from = 2, .term = 2);
     DO(put("a"));
     DO(raft_forget_leader(r));
+    DO(ticks(1));
+    MSG(PRE_VOTE, .from = 3, .term = 3, .log_term = 2, .index = 2);
+    MSG(APP, .from = 3, .term = 3, .log_term = 3, .index = 9);
 }
 
 static void slow_disk(void)
@@ -130,6 +134,8 @@ static void transfers(void)
     DO(ticks(1));
     DO(put("ab"));
     DO(put("c"));
+    DO(raft_transfer_leader(r, 2));
+    DO(raft_transfer_leader(r, 1));
     DO(raft_step_down(r, 2));
 }
 
@@ -210,6 +216,7 @@ static void reads(void)
     ECHO(2, 1);
     DO(ticks(2));
     ECHO(2, 9);
+    ECHO(3, 9);
     DO(ticks(2));
     DO(raft_read_index(r, blob));
     DO(raft_step_down(r, 2));
@@ -252,11 +259,12 @@ static void windows(void)
     ACK(3, 3);
     ACK(3, 8);
     TELL(raft_report_unreachable(r, 3));
+    REJECT(3, 5, 0);
+    REJECT(3, 8, 0);
     MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
     MSG(HEARTBEAT_RESP, .from = 2, .term = 3);
     ACK(3, 7);
     ACK(3, 8);
-    DO(raft_transfer_leader(r, 4));
 
     lead("a window of one byte", (struct raft_opts){.inflight_bytes_max = 1});
     DO(raft_propose(r, &(struct raft_entry){0}, 1));
@@ -300,17 +308,32 @@ static void loads(void)
     MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
     ACK(3, 4);
     DO(raft_loaded(r, &last_load, E_NOMEM, NULL, 0));
+    DO(slice(7, 2));
     MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
     DO(slice(7, 2));
     ACK(3, 8);
 
-    lead_with_storage("slices fill a window of bytes", (struct raft_opts){.inflight_bytes_max = 1});
+    lead_with_storage("slices fill a window of bytes", (struct raft_opts){.inflight_bytes_max = 2});
     DO(slice(1, 1));
     ACK(3, 1);
     DO(slice(2, 2));
     ACK(3, 3);
     DO(slice(4, 1));
-    MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
+    DO(slice(5, 2));
+    ACK(3, 4);
+}
+
+static void small_loads(void)
+{
+    lead_with_storage("a slice has one entry at least", (struct raft_opts){.message_bytes_max = 1});
+    DO(slice(1, 2));
+    lead_with_storage("a load is outdated before it is handed out", (struct raft_opts){0});
+    DO(raft_loaded(r, &last_load, E_NOMEM, NULL, 0));
+    assert_int_equal(step(&(struct raft_message){RAFT_MSG_HEARTBEAT_RESP, .from = 3, .term = 3}),
+                     0);
+    TELL(raft_compact(r, 2));
+    ACK(3, 4);
+    DO(slice(4, 5));
 }
 
 static void late_loads(void)
@@ -329,9 +352,10 @@ static void late_loads(void)
     lead_with_storage("a slice is not what was asked for", (struct raft_opts){0});
     const struct raft_entry BAD[][2] = {{{.term = 1, .index = 1}, {.term = 1, .index = 3}},
                                         {{.term = 2, .index = 1}, {.term = 1, .index = 2}},
-                                        {{.term = 0, .index = 1}, {.term = 1, .index = 2}}};
-    for (size_t i = 0; i < 5; i++) {
-        DO(i < 3 ? loaded(BAD[i], 2) : slice(1, 9 * (i - 3)));
+                                        {{.term = 0, .index = 1}, {.term = 1, .index = 2}},
+                                        {{.term = 1, .index = 2}, {.term = 1, .index = 2}}};
+    for (size_t i = 0; i < 6; i++) {
+        DO(i < 4 ? loaded(BAD[i], 2) : slice(1, 9 * (i - 4)));
         MSG(HEARTBEAT_RESP, .from = 3, .term = 3);
     }
     DO(raft_step_down(r, 2));
@@ -352,6 +376,19 @@ static void late_writes(void)
         .entry_count = 1);
     MSG(APP, .from = 3, .term = 3, .log_term = 2, .index = 3, .entries = entry(3, 4),
         .entry_count = 1);
+    TELL(disk_waits = false);
+
+    begin("what is being written is replaced in the same term", (struct raft_opts){0});
+    disk_waits = true;
+    MSG(APP, .from = 2, .term = 3, .log_term = 2, .index = 2, .entries = entry(2, 3),
+        .entry_count = 1);
+    MSG(APP, .from = 2, .term = 3, .log_term = 2, .index = 2, .entries = entry(3, 3),
+        .entry_count = 1);
+    TELL(disk_waits = false);
+    disk_waits = true;
+    MSG(APP, .from = 2, .term = 3, .log_term = 3, .index = 3, .entries = entry(3, 4),
+        .entry_count = 1);
+    MSG(SNAP, .from = 2, .term = 3, .snapshot = snapshot(2, 4, 1));
     TELL(disk_waits = false);
 
     begin("a snapshot is written in an earlier term", (struct raft_opts){0});
@@ -403,7 +440,9 @@ static void leaving(void)
     ACK(2, 4);
     DO(ticks(9));
 
-    lead("a smaller quorum commits more", (struct raft_opts){.upstream_votes = true});
+    lead("a smaller quorum commits more",
+         (struct raft_opts){.upstream_votes = true, .inflight_count_max = 9});
+    ACK(4, 3);
     CHANGE("\x10\x01\x18\x03");
     ACK(2, 4);
     CHANGE("\x10\x01\x18\x02");
@@ -424,14 +463,101 @@ static void refused_changes(void)
     ACK(2, 4);
 }
 
+static void appends(void)
+{
+    struct raft_entry two[] = {{.term = 2, .index = 2}, {.term = 2, .index = 3}};
+    begin("appends overlap the log", (struct raft_opts){.applying_bytes_max = 8});
+    MSG(APP, .from = 2, .term = 2, .log_term = 1, .index = 1, .entries = two, .entry_count = 2);
+    MSG(APP, .from = 2, .term = 2, .log_term = 1, .index = 1, .entries = two, .entry_count = 2,
+        .commit = 2);
+    MSG(APP, .from = 2, .term = 2, .log_term = 1, .index = 1);
+    MSG(APP, .from = 2, .term = 2, .log_term = 1, .index = 2);
+    MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 9, 1));
+    two[0].index = 10;
+    two[1].index = 11;
+    MSG(APP, .from = 2, .term = 2, .log_term = 2, .index = 9, .entries = two, .entry_count = 2);
+    MSG(APP, .from = 2, .term = 2, .log_term = 1, .index = 11);
+    MSG(HEARTBEAT, .from = 2, .term = 2, .commit = 11);
+}
+
+static void batches(void)
+{
+    lead("two entries at once",
+         (struct raft_opts){.uncommitted_bytes_max = 2, .inflight_bytes_max = 2});
+    struct raft_entry two[] = {{.data = blob}, {.data = blob}};
+    DO(raft_propose(r, two, 2));
+    DO(put("a"));
+    two[0] = (struct raft_entry){0};
+    two[1] = (struct raft_entry){.type = RAFT_ENTRY_CONF_CHANGE};
+    DO(raft_propose(r, two, 2));
+
+    lead("limits that no two entries fit",
+         (struct raft_opts){.uncommitted_bytes_max = 1, .applying_bytes_max = 10});
+    apply_waits = true;
+    DO(put("a"));
+    DO(put("a"));
+    DO(raft_propose(r, two, 1));
+    ACK(2, 5);
+    DO(raft_applied(r, 4));
+    DO(put("a"));
+}
+
+static void later_members(void)
+{
+    begin("the member is not the first", (struct raft_opts){.id = 3, .pre_vote = true});
+    DO(raft_campaign(r));
+    MSG(PRE_VOTE_RESP, .from = 1, .term = 2, .reject = true);
+    DO(raft_campaign(r));
+    MSG(PRE_VOTE_RESP, .from = 1, .term = 3);
+    MSG(VOTE_RESP, .from = 1, .term = 3);
+    ACK(1, 3);
+    DO(put("a"));
+    TELL(raft_learn_commit(r, 4, 3, 3));
+    DO(raft_step_down(r, 1));
+    MSG(TIMEOUT_NOW, .from = 1, .term = 3);
+    MSG(VOTE_RESP, .from = 2, .term = 4);
+    MSG(APP_RESP, .from = 1, .term = 4, .index = 4, .reject = true, .reject_hint = 3,
+        .log_term = 1);
+    MSG(APP_RESP, .from = 2, .term = 4, .index = 4, .reject = true, .reject_hint = 3);
+    TELL(raft_evict(r, 3));
+    MSG(HEARTBEAT_RESP, .from = 1, .term = 4);
+}
+
+static void inferred_commits(void)
+{
+    struct raft_entry two[] = {{2, 3, .type = RAFT_ENTRY_CONF_CHANGE_V2},
+                               {2, 4, .type = RAFT_ENTRY_CONF_CHANGE_V2}};
+    for (int unchecked = 0; unchecked < 2; unchecked++) {
+        begin(unchecked ? "unless changes are not checked" : "a change proves the one before it",
+              (struct raft_opts){.disable_conf_change_checks = unchecked});
+        apply_waits = true;
+        MSG(APP, .from = 2, .term = 2, .log_term = 2, .index = 2, .entries = two, .entry_count = 2);
+    }
+}
+
+static void silence(void)
+{
+    lead("a silent member gets no snapshot", (struct raft_opts){.check_quorum = true});
+    TELL(raft_compact(r, 3));
+    MSG(HEARTBEAT_RESP, .from = 4, .term = 3);
+    DO(ticks(3));
+    DO(put("a"));
+}
+
 static const struct {
     void (*play)(void);
     bool quiet;
-} SCENES[] = {
-    {elections, false},   {following, false}, {slow_disk, false}, {received_snapshots, false},
-    {catching_up, false}, {transfers, false}, {changes, false},   {refused_changes, false},
-    {late_writes, false}, {votes, true},      {reads, true},      {windows, true},
-    {loads, true},        {late_loads, true}, {applying, true},   {leaving, true}};
+} SCENES[] = {{elections, false},   {following, false},
+              {slow_disk, false},   {received_snapshots, false},
+              {catching_up, false}, {transfers, false},
+              {changes, false},     {refused_changes, false},
+              {late_writes, false}, {inferred_commits, false},
+              {silence, false},     {later_members, true},
+              {appends, true},      {batches, true},
+              {small_loads, true},  {votes, true},
+              {reads, true},        {windows, true},
+              {loads, true},        {late_loads, true},
+              {applying, true},     {leaving, true}};
 
 static void test_each_input_gets_the_recorded_response(void **state)
 {
