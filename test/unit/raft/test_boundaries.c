@@ -140,6 +140,7 @@ static void test_an_empty_log_hints_at_its_start(void **state)
 {
     assert_int_equal(restart(&(struct raft_restored){0}), 0);
     assert_non_null(strstr(said.text, "[peers: [], "));
+    assert_false(raft_has_work(r));
     MSG(APP, .from = 2, .term = 1, .log_term = 1, .index = 5);
     assert_non_null(strstr(said.text, "log 0/5, commit 0, rejected with hint 0\n"));
 }
@@ -342,6 +343,15 @@ static void test_learners_are_passed_over_among_the_voters(void **state)
     }
 }
 
+static void test_a_new_member_is_probed_at_the_first_entry_at_least(void **state)
+{
+    struct raft_progress_status added;
+    assert_int_equal(restart(&(struct raft_restored){0}), 0);
+    assert_int_equal(change(RAFT_CONF_AUTO, RAFT_CONF_ADD_NODE, 2), 0);
+    assert_int_equal(raft_progress(r, 2, &added), 0);
+    assert_int_equal(added.next, 1);
+}
+
 static void test_a_change_without_an_id_was_not_proposed(void **state)
 {
     struct raft_entry e = {.type = RAFT_ENTRY_CONF_CHANGE};
@@ -451,6 +461,7 @@ int main(void)
         CASE(test_a_full_list_takes_no_further_member),
         CASE(test_a_configuration_is_replaced_only_by_a_possible_one),
         CASE(test_learners_are_passed_over_among_the_voters),
+        CASE(test_a_new_member_is_probed_at_the_first_entry_at_least),
         CASE(test_a_change_without_an_id_was_not_proposed),
         CASE(test_long_texts_are_cut),
         CASE(test_an_entry_counts_as_its_protobuf_form),

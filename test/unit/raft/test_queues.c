@@ -87,6 +87,58 @@ static void test_a_leader_keeps_a_bounded_number_of_reads(void **state)
     assert_int_equal(raft_read_index(r, blob), E_AGAIN);
 }
 
+static void test_a_read_that_is_taken_makes_room_for_one(void **state)
+{
+    const struct raft_message answer = {RAFT_MSG_READ_INDEX_RESP, .from = 2, .term = 2,
+                                        .entries = entry(0, 0), .entry_count = 1};
+    struct raft_obligation o;
+    for (int i = 0; i < RAFT_READS_MAX; i++)
+        assert_int_equal(raft_step(r, &answer), 0);
+    assert_int_equal(raft_take(r, &o), 1);
+    raft_obligation_deinit(&o, &heap.alloc);
+    const size_t before = heap.allocation_count;
+    assert_int_equal(raft_step(r, &answer), 0);
+    assert_int_equal(raft_step(r, &answer), E_AGAIN);
+    assert_int_equal(heap.allocation_count, before);
+}
+
+static void test_a_heartbeat_is_answered_or_refused_for_lack_of_memory(void **state)
+{
+    const struct raft_message beat = {RAFT_MSG_HEARTBEAT, .from = 2, .term = 2};
+    size_t taken = 0;
+    heap.fail_at = heap.allocation_count + 1;
+    while (taken < 99 && raft_step(r, &beat) == 0)
+        taken++;
+    assert_in_range(taken, 1, 98);
+    assert_int_equal(drop_work(RAFT_SEND), taken);
+}
+
+static void test_room_for_messages_is_allocated_only_if_the_front_has_too_little(void **state)
+{
+    for (size_t head = 0; head < 3; head++) {
+        for (size_t more = 1; more < 20; more++) {
+            struct raft__messages q = {0};
+            assert_int_equal(raft__messages_reserve(&heap.alloc, &q, 8), 0);
+            const size_t cap = q.cap;
+            q.head = head;
+            q.n = cap - 1;
+            assert_int_equal(raft__messages_reserve(&heap.alloc, &q, more), 0);
+            assert_true(q.cap - q.n >= more);
+            assert_int_equal(q.cap == cap, more <= head + 1);
+            alloc_free(&heap.alloc, q.v, q.cap * sizeof *q.v);
+        }
+    }
+}
+
+static void test_freed_messages_give_back_their_entries(void **state)
+{
+    struct raft_message *m = alloc_zero(&heap.alloc, sizeof *m);
+    m->entry_count = 1;
+    assert_int_equal(raft_entries_copy(&heap.alloc, entry(1, 1), 1, &m->entries), 0);
+    raft_messages_free(&heap.alloc, m, 1);
+    assert_int_equal(blob->refs, 1);
+}
+
 static void test_a_window_stays_in_order_while_it_grows(void **state)
 {
     lead("", (struct raft_opts){.inflight_count_max = 40});
@@ -149,6 +201,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         CASE(test_messages_and_reads_that_arise_during_a_batch_wait_for_the_next),
         CASE(test_a_leader_keeps_a_bounded_number_of_reads),
+        CASE(test_a_read_that_is_taken_makes_room_for_one),
+        CASE(test_a_heartbeat_is_answered_or_refused_for_lack_of_memory),
+        CASE(test_room_for_messages_is_allocated_only_if_the_front_has_too_little),
+        CASE(test_freed_messages_give_back_their_entries),
         CASE(test_a_window_stays_in_order_while_it_grows),
         CASE(test_appends_for_which_there_is_no_memory_are_lost),
         CASE(test_the_log_keeps_its_entries_while_it_grows_and_slides),

@@ -124,6 +124,7 @@ static void transfers(void)
 {
     lead("leadership is transferred", (struct raft_opts){.uncommitted_bytes_max = 2});
     DO(raft_transfer_leader(r, 4));
+    DO(raft_transfer_leader(r, 9));
     DO(raft_transfer_leader(r, 1));
     DO(raft_transfer_leader(r, 2));
     DO(raft_transfer_leader(r, 2));
@@ -233,6 +234,7 @@ static void reads(void)
     lead("reads under a lease",
          (struct raft_opts){.check_quorum = true, .lease_based_reads = true});
     DO(raft_read_index(r, blob));
+    MSG(READ_INDEX, .from = 3, .entries = entry(0, 0), .entry_count = 1);
     begin("reads at a follower", (struct raft_opts){0});
     MSG(HEARTBEAT, .from = 2, .term = 2, .context_len = 8, .context = {7});
     DO(raft_read_index(r, blob));
@@ -523,6 +525,27 @@ static void later_members(void)
     MSG(HEARTBEAT_RESP, .from = 1, .term = 4);
 }
 
+static void first_member_leaves(void)
+{
+    lead("the first member leaves and returns", (struct raft_opts){.id = 3});
+    ACK(1, 3);
+    CHANGE("\x10\x01\x18\x01");
+    DO(put("a"));
+    DO(raft_transfer_leader(r, 1));
+    apply_waits = true;
+    ACK(1, 4);
+    ACK(1, 5);
+    TELL(apply(raft_entries(r, 4, 5)));
+    apply_waits = false;
+    CHANGE("\x10\x00\x18\x01");
+    ACK(2, 6);
+
+    lead("an update of a voter holds nothing up", (struct raft_opts){0});
+    CHANGE("\x10\x02\x18\x02");
+    DO(put("a"));
+    ACK(2, 5);
+}
+
 static void inferred_commits(void)
 {
     struct raft_entry two[] = {{2, 3, .type = RAFT_ENTRY_CONF_CHANGE_V2},
@@ -547,17 +570,29 @@ static void silence(void)
 static const struct {
     void (*play)(void);
     bool quiet;
-} SCENES[] = {{elections, false},   {following, false},
-              {slow_disk, false},   {received_snapshots, false},
-              {catching_up, false}, {transfers, false},
-              {changes, false},     {refused_changes, false},
-              {late_writes, false}, {inferred_commits, false},
-              {silence, false},     {later_members, true},
-              {appends, true},      {batches, true},
-              {small_loads, true},  {votes, true},
-              {reads, true},        {windows, true},
-              {loads, true},        {late_loads, true},
-              {applying, true},     {leaving, true}};
+} SCENES[] = {{elections, false},
+              {following, false},
+              {slow_disk, false},
+              {received_snapshots, false},
+              {catching_up, false},
+              {transfers, false},
+              {changes, false},
+              {refused_changes, false},
+              {late_writes, false},
+              {inferred_commits, false},
+              {silence, false},
+              {later_members, true},
+              {first_member_leaves, true},
+              {appends, true},
+              {batches, true},
+              {small_loads, true},
+              {votes, true},
+              {reads, true},
+              {windows, true},
+              {loads, true},
+              {late_loads, true},
+              {applying, true},
+              {leaving, true}};
 
 static void test_each_input_gets_the_recorded_response(void **state)
 {
