@@ -595,8 +595,6 @@ void raft_free(struct raft *r)
     ASSERT(r->alloc != NULL);
     for (size_t i = r->msgs.head; i < r->msgs.n; i++)
         raft_message_deinit(&r->msgs.v[i], r->alloc);
-    for (size_t i = 0; i < r->acks.n; i++)
-        raft_message_deinit(&r->acks.v[i], r->alloc);
     alloc_free(r->alloc, r->msgs.v, r->msgs.cap * sizeof *r->msgs.v);
     alloc_free(r->alloc, r->acks.v, r->acks.cap * sizeof *r->acks.v);
     raft__reads_free(r->alloc, &r->reads_open);

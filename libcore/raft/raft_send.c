@@ -53,6 +53,7 @@ void raft__send(struct raft *r, struct raft_message *m)
         m->term = r->term;
     bool wait = waits_for_disk(r, m->type);
     ASSERT(wait || m->to != r->opts.id);
+    ASSERT(!wait || (m->entries == NULL && m->snapshot == NULL));
     struct raft__messages *q = wait ? &r->acks : &r->msgs;
     if (raft__messages_reserve(r->alloc, q, 1) < 0) {
         /* raft__begin() reserved for all that must not be lost. */
