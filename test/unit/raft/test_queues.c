@@ -22,7 +22,7 @@ static void give_three(raft_index number)
         assert_int_equal(raft_step(r, &all[i]), 0);
 }
 
-/* Takes an obligation of that kind, after which inputs may come. `number` is that of give_three(). */
+/* Takes an obligation of that kind and of that number of give_three(). Then inputs may come. */
 static void expect(enum raft_obligation_kind kind, raft_index number, struct prng *p,
                    raft_index *given)
 {
