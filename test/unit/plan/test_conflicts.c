@@ -34,6 +34,7 @@ static int meet_conflict(struct plan *p, const struct row *row)
     const struct pb_kv stored = kv_of("d/line", row->is_equal ? "new" : "old", row->stored, 0);
     const struct pb_kv line = kv_of("d/line", "new", row->line, 0);
     struct plan_step s = {.stored = row->stored != 0 ? &stored : NULL, .wanted = &line};
+    const bool is_first = p->spared.count == 0;
     int queries = 0;
     int rc = 0;
     for (; (rc = plan_decide(p, &s)) == 0 && s.action == PLAN_ASK_HISTORY; queries++) {
@@ -41,6 +42,8 @@ static int meet_conflict(struct plan *p, const struct row *row)
         plan_answer(&s, queries == 0 ? row->at_export : row->at_line);
     }
     assert_int_equal(s.action, PLAN_DO_CONFLICT);
+    assert_true(rc == 0 || rc == E_NOMEM);
+    if (rc == 0) assert_int_equal(s.is_first_spare, row->spares_peers && is_first);
     return rc < 0 ? rc : queries;
 }
 
@@ -75,6 +78,8 @@ static void rename_twice(struct test_heap *heap, void *arg)
     const int rc = meet_conflict(&p, renamed);
     assert_int_equal(rc, heap->failure_count > 0 ? E_NOMEM : 1);
     if (rc > 0) assert_int_equal(meet_conflict(&p, renamed), 0);
+    if (rc > 0) assert_int_equal(meet_conflict(&p, renamed - 1), 2);
+    assert_false(plan_spares_deletions(&p, true)); /* there are none */
     plan_deinit(&p);
 }
 
@@ -101,11 +106,26 @@ static void a_key_that_is_newer_than_all_lines_is_not_deleted(void **state)
     }
 }
 
+static void an_export_of_the_first_revision_deletes_nothing(void **state)
+{
+    const struct pb_kv line = kv_of("d/line", "v", 5, 0);
+    const struct pb_kv extra = kv_of("d/extra", "v", 2, 0);
+    enum plan_refusal refusal = PLAN_ACCEPTED;
+    struct test_heap heap;
+    struct plan p;
+    test_heap_init(&heap);
+    begin(&p, &heap, 1);
+    assert_int_equal(plan_admit(&p, &line, BYTES_EMPTY, &refusal), PLAN_ADMITTED);
+    assert_int_equal(decide(&p, &extra, NULL), PLAN_DO_CONFLICT);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_conflict_spares_what_may_be_its_old_name),
         cmocka_unit_test(a_proven_revision_needs_memory_but_no_second_query),
-        cmocka_unit_test(a_key_that_is_newer_than_all_lines_is_not_deleted)};
+        cmocka_unit_test(a_key_that_is_newer_than_all_lines_is_not_deleted),
+        cmocka_unit_test(an_export_of_the_first_revision_deletes_nothing),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -152,6 +152,8 @@ static void a_limit_is_a_number_or_a_whole_percentage(void **state)
     uint64_t limit = 0;
     for (size_t i = 0; i < COUNT(BAD); i++)
         assert_int_equal(plan_delete_limit(bytes_str(BAD[i]), 10, &limit), E_INVAL);
+    assert_int_equal(plan_delete_limit(bytes_str("25%"), 10, &limit), 0);
+    assert_int_equal(limit, 2);
 }
 
 static void only_a_prefix_that_ends_in_a_name_has_siblings(void **state)
@@ -206,6 +208,7 @@ static void the_own_lock_consists_of_its_holder_and_its_waiters(void **state)
     assert_false(is_left_out("d/lock/a1", true, "d/", 0xb2));
     assert_false(is_left_out("d/lock/a1", false, "d/lock/a1", 0xa1));
     assert_false(is_left_out("a1", true, "b2", 0xb2));
+    assert_false(is_left_out("a1", true, "ab2", 0xb2));
     assert_false(is_left_out("", true, "b2", 0xb2));
 }
 
@@ -215,6 +218,7 @@ static void a_name_ends_in_a_letter_or_a_digit(void **state)
         const uint8_t byte = (uint8_t)c;
         assert_int_equal(plan_ends_in_name(bytes_of(&byte, 1)), c > 127 || isalnum((int)c) != 0);
     }
+    assert_false(plan_ends_in_name(BYTES_EMPTY));
 }
 
 static void only_a_plan_that_has_written_nothing_stops_at_an_empty_key_or_a_conflict(void **state)
@@ -254,6 +258,19 @@ static void some_warnings_give_way_to_other_results(void **state)
     }
 }
 
+static void if_absent_ignores_the_revision_of_the_source(void **state)
+{
+    const struct pb_kv kv = kv_of("k", "v", 2, 0);
+    struct plan_rules r = rules_of(PLAN_PUT, "");
+    struct plan_op op;
+    struct plan p;
+    r.condition = PLAN_IF_ABSENT;
+    plan_init(&p, &r, &heap.alloc, 1);
+    assert_true(plan_make_op(&p, &kv, false, &op));
+    for (int64_t stored = 0; stored <= 2; stored++)
+        assert_int_equal(plan_op_is_met(&op, stored), stored == 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -267,7 +284,9 @@ int main(void)
         cmocka_unit_test(the_own_lock_consists_of_its_holder_and_its_waiters),
         cmocka_unit_test(a_name_ends_in_a_letter_or_a_digit),
         cmocka_unit_test(only_a_plan_that_has_written_nothing_stops_at_an_empty_key_or_a_conflict),
-        cmocka_unit_test(some_warnings_give_way_to_other_results)};
+        cmocka_unit_test(some_warnings_give_way_to_other_results),
+        cmocka_unit_test(if_absent_ignores_the_revision_of_the_source),
+    };
     test_heap_init(&heap);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -183,13 +183,29 @@ static void a_rename_is_refused_if_a_holder_may_not_write_the_new_name(void **st
     }
 }
 
+static void only_a_renamed_key_with_a_lease_needs_the_grants(void **state)
+{
+    const struct plan_rules r = rules_of(PLAN_IMPORT, "d/");
+    enum plan_refusal refusal = PLAN_ACCEPTED;
+    struct plan p;
+    plan_init(&p, &r, &heap.alloc, 1);
+    for (int64_t lease = 0; lease <= 1; lease++) {
+        const struct pb_kv kv = kv_of("d/k", "", 2, lease);
+        assert_int_equal(plan_admit(&p, &kv, BYTES_EMPTY, &refusal), PLAN_ADMITTED);
+        assert_int_equal(plan_admit(&p, &kv, bytes_str("k"), &refusal),
+                         lease != 0 ? PLAN_ASK_GRANTS : PLAN_ADMITTED);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_change_of_a_lease_is_made_and_noted_once),
         cmocka_unit_test(a_rollback_leaves_the_lease_of_an_unchanged_key),
         cmocka_unit_test(a_note_has_the_start_of_its_first_key),
-        cmocka_unit_test(a_rename_is_refused_if_a_holder_may_not_write_the_new_name)};
+        cmocka_unit_test(a_rename_is_refused_if_a_holder_may_not_write_the_new_name),
+        cmocka_unit_test(only_a_renamed_key_with_a_lease_needs_the_grants),
+    };
     test_heap_init(&heap);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

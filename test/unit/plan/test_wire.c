@@ -44,12 +44,13 @@ static void append(struct batch *b, const struct plan_op *op)
 
 static void draw(struct batch *b, struct prng *r)
 {
-    static const char LONG_KEY[120] = "k";
+    static const char LONG_TEXT[120] = "k";
     *b = (struct batch){.count = 1 + prng_below(r, OPS_MAX), .nests = prng_below(r, 4) > 0};
     for (size_t i = 0; i < b->count; i++) {
         struct plan_op *op = &b->ops[i];
-        op->key = bytes_of(LONG_KEY, prng_below(r, 8) == 0 ? sizeof LONG_KEY : i + 1);
-        op->value = bytes_of("v", prng_below(r, 2));
+        op->key = bytes_of(LONG_TEXT, prng_below(r, 8) == 0 ? sizeof LONG_TEXT : i + 1);
+        op->value =
+            bytes_of(LONG_TEXT, prng_below(r, 8) == 0 ? sizeof LONG_TEXT : prng_below(r, 2));
         op->guard_end = bytes_of("z", prng_below(r, 2));
         op->lease = prng_between(r, 0, 2);
         op->revision = prng_between(r, 0, 9);
@@ -95,6 +96,7 @@ static void expect_txn(const struct batch *b)
     struct bytes rest = buf_bytes(&b->wire);
     size_t compares = 0;
     assert_int_equal(t->n_success, b->count);
+    assert_int_equal(etcdserverpb__txn_request__get_packed_size(t), b->wire.len);
     for (size_t i = 0; i < b->count; i++) {
         const struct plan_op *op = &b->ops[i];
         const bool guarded = op->guard != PLAN_OP_ALWAYS;
@@ -103,7 +105,8 @@ static void expect_txn(const struct batch *b)
         assert_int_equal(own != NULL, guarded && b->nests);
         if (guarded) expect_guard(own != NULL ? own->compare[0] : t->compare[compares++], op);
         expect_request(own != NULL ? own->success[0] : t->success[i], op);
-        const struct plan_op first = plan_op_first(plan_op_take(&rest, 1));
+        const struct plan_op first = plan_op_first(rest);
+        assert_int_equal(plan_op_first(plan_op_take(&rest, 1)).revision, first.revision);
         assert_true(bytes_eq(first.key, op->key) && first.deletes == op->deletes);
         if (op->guard != PLAN_OP_IF_NOT_AFTER)
             assert_int_equal(first.revision, guarded ? op->revision : 0);
@@ -196,6 +199,8 @@ static void expect_counts(struct batch *b, struct plan_op_counts counts)
     expected.cluster_id = CLUSTER;
     assert_true(count(b, respond(b, &r), &counts));
     assert_memory_equal(&counts, &expected, sizeof counts);
+    for (size_t i = b->unmet_at; i < b->count; i++)
+        assert_true(b->met[i]);
     r.whole.succeeded = r.whole.n_responses = 0;
     if (b->count > 1) assert_false(count(b, &r.whole.base, &counts));
 }
