@@ -23,6 +23,8 @@ static void the_file_has_the_base_name_if_a_file_can(void **state)
     names(bytes_str("/app/."), "value");
     names(bytes_str(".."), "value");
     names(bytes_of(long_key, sizeof long_key), "value");
+    assert_int_equal(keytext_edit_name(bytes_of(long_key, sizeof long_key - 1)).len,
+                     KEYTEXT_EDIT_NAME_BYTES_MAX);
 }
 
 static void judges(const char *old, const char *file, enum keytext_edit edit, const char *expected)
@@ -51,6 +53,8 @@ static void a_file_with_only_a_line_end_is_empty(void **state)
     judges("a\n", "\n", KEYTEXT_EMPTIED, NULL);
     judges("", "\n", KEYTEXT_UNCHANGED, "");
     judges("\n", "\n", KEYTEXT_UNCHANGED, "\n");
+    assert_int_equal(keytext_judge_edit(BYTES_EMPTY, BYTES_EMPTY, &(struct bytes){0}),
+                     KEYTEXT_UNCHANGED);
 }
 
 int main(void)

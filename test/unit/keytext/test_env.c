@@ -124,6 +124,10 @@ static void an_open_quote_has_a_limit(void **state)
                      E_INVAL);
     assert_non_null(strstr(r.em.text, "not closed within 1 MiB"));
     buf_deinit(&r.scratch);
+    text[MIB + 2] = '\'';
+    assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_SHELL, bytes_of(text, MIB + 3)), 1);
+    assert_int_equal(r.a.text_bytes, strlen("A='") + MIB);
+    buf_deinit(&r.scratch);
 }
 
 static int note_variable(void *found, struct bytes name, struct bytes value)
@@ -140,6 +144,7 @@ static void a_unit_refuses_nothing(void **state)
         {"export A='1\nB=2'\nC=it's", "export A=<1\nB=2>C=<it's>"},
         {"A=1\r\nB='2'\r#\rC=\rD=\"\r\n\"\r\n", "A=<1>B=<2>C=<>D=<\r\n>"},
         {"A=a\\\n b\nB=a\\\r\nC=\"a\\\nb\"", "A=<a b>B=<a>C=<ab>"},
+        {"A\t =1\nB= 2\nC=a\\\rb", "A=<1>B=<2>C=<ab>"},
         {"A='open\nB=1", "A=<open\nB=1>"}};
     for (size_t i = 0; i < COUNT(ROWS); i++) {
         struct buf scratch;
@@ -157,8 +162,8 @@ static void a_unit_refuses_nothing(void **state)
 
 static int check(const char *format, const char *name, const char *value)
 {
-    const struct bytes allowed = bytes_str("HOME");
-    const struct keytext_writer w = {keytext_format_named(bytes_str(format)), &allowed, 1, false};
+    const struct bytes allowed[] = {bytes_str("IFS"), bytes_str("HOME")};
+    const struct keytext_writer w = {keytext_format_named(bytes_str(format)), allowed, 2, false};
     return keytext_check_variable(&w, bytes_str(name), bytes_str(value), NULL);
 }
 
@@ -169,6 +174,7 @@ static void a_variable_that_is_unsafe_or_unreadable_is_refused(void **state)
         assert_int_equal(check("shell", NAMES[i], "$(id)"), E_INVAL);
     assert_int_equal(check("shell", "ENV", "production"), 1);
     assert_int_equal(check("shell", "HOME", "/"), 1);
+    assert_int_equal(check("shell", "IFS", ":"), 1);
     assert_int_equal(check("shell", "PATHS", "\xff"), 1);
     assert_int_equal(check("systemd", "A", "\xff"), E_INVAL);
     assert_int_equal(check("systemd", "A", "\xef\xbb\xbf"), E_INVAL);
@@ -260,6 +266,8 @@ static void each_doubt_is_named(void **state)
                 {.text = "A=a 1b=2"},
                 {.text = "A=a =2"},
                 {.text = "A=a b-=2"},
+                {.text = "A=a -b=2"},
+                {.text = "export A=a,b}"},
                 {.text = "A=ab=2"},
                 {.text = "A=a>"},
                 {.text = "A=a> #c"},
@@ -300,21 +308,20 @@ static void only_text_with_an_assignment_is_taken(void **state)
         size_t len;
         enum keytext_dialect dialect;
         int rc;
-    } ROWS[] = {{"\n", 1, KEYTEXT_DOTENV, 0},
-                {" \t", 2, KEYTEXT_DOCKER, 0},
-                {"#", 1, KEYTEXT_DOCKER, 0},
-                {";", 1, KEYTEXT_SYSTEMD, 0},
-                {";", 1, KEYTEXT_DOTENV, E_INVAL},
-                {"A=\0", 3, KEYTEXT_DOCKER, E_INVAL},
-                {"A='\n\0'", 6, KEYTEXT_DOTENV, E_INVAL}};
+    } ROWS[] = {{"\n", 1, KEYTEXT_DOTENV, 0},         {" \t", 2, KEYTEXT_DOCKER, 0},
+                {"#", 1, KEYTEXT_DOCKER, 0},          {";", 1, KEYTEXT_SYSTEMD, 0},
+                {";", 1, KEYTEXT_DOTENV, E_INVAL},    {"A=a''", 4, KEYTEXT_SHELL, 1},
+                {"A=\0", 3, KEYTEXT_DOCKER, E_INVAL}, {"A='\n\0'", 6, KEYTEXT_DOTENV, E_INVAL}};
     for (size_t i = 0; i < COUNT(ROWS); i++) {
         struct reading r;
         const struct bytes text = bytes_of(ROWS[i].text, ROWS[i].len);
         assert_int_equal(read_first(&r, &plain_heap, ROWS[i].dialect, text), ROWS[i].rc);
         buf_deinit(&r.scratch);
     }
-    assert_int_equal(keytext_dialect_named(bytes_str("sh"), &(enum keytext_dialect){0}, NULL),
-                     E_INVAL);
+    enum keytext_dialect dialect = KEYTEXT_DOCKER;
+    assert_int_equal(keytext_dialect_named(bytes_str("sh"), &dialect, NULL), E_INVAL);
+    assert_int_equal(keytext_dialect_named(bytes_str("dotenv"), &dialect, NULL), 0);
+    assert_int_equal(dialect, KEYTEXT_DOTENV);
 }
 
 /* The buffers get every size that is too small, so that each write to them fails in turn. */
@@ -377,7 +384,21 @@ static void each_reader_has_its_limits(void **state)
     assert_int_equal(check("shell", "BASH", ""), 1);
     assert_int_equal(check("shell", "PATH", "bin"), E_INVAL);
     assert_int_equal(check("shell", "-a", ""), E_INVAL);
+    const struct keytext_writer w = {.format = keytext_format_named(bytes_str("docker"))};
+    const struct bytes cut = bytes_of("a\xc3\xa9", 2);
+    assert_int_equal(keytext_check_variable(&w, bytes_str("A"), cut, NULL), E_INVAL);
     assert_null(keytext_format_named(bytes_str("dotenv")));
+}
+
+static void an_assignment_replaces_the_last_in_the_scratch_buffer(void **state)
+{
+    struct reading r;
+    const struct keytext_reader reader = {.scratch = &r.scratch};
+    const struct keytext_line second = {.text = bytes_str("B=2")};
+    assert_int_equal(read_first(&r, &plain_heap, KEYTEXT_DOTENV, bytes_str("A=1")), 1);
+    assert_int_equal(keytext_read_assignment(&reader, second, &r.a, &r.em), 1);
+    assert_true(bytes_eq(r.a.key, bytes_str("B")) && bytes_eq(r.a.value, bytes_str("2")));
+    buf_deinit(&r.scratch);
 }
 
 int main(void)
@@ -395,6 +416,7 @@ int main(void)
         cmocka_unit_test(a_variable_is_spelled_exactly_or_not_at_all),
         cmocka_unit_test(a_value_that_does_not_fit_is_an_error),
         cmocka_unit_test(each_reader_has_its_limits),
+        cmocka_unit_test(an_assignment_replaces_the_last_in_the_scratch_buffer),
     };
     return cmocka_run_group_tests_name("keytext: .env files", tests, NULL, NULL);
 }

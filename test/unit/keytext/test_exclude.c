@@ -33,6 +33,11 @@ static void a_name_that_could_leave_the_directory_is_not_a_path(void **state)
         if (keytext_check_path(bytes_str(GOOD[i]), NULL) != 0) fail_msg("refused %s", GOOD[i]);
     }
     assert_int_equal(keytext_check_path(bytes_of("a\0b", 3), NULL), E_INVAL);
+    for (size_t len = 0; len <= 2; len += 2) {
+        struct errmsg em = {""};
+        assert_int_equal(keytext_check_path(bytes_of("a/bc", len), &em), E_INVAL);
+        assert_string_equal(em.text, "it names a directory, not a file");
+    }
 }
 
 static void a_path_has_limits(void **state)
@@ -84,6 +89,7 @@ static void patterns_match_as_in_git(void **state)
                 {"a/**", "a", false},
                 {"\\!a", "!a", true},
                 {"\\{b\\}", "{b}", true},
+                {"[a]", "a", true},
                 {"[]{]", "{", true},
                 {"[!]]", "a", true},
                 {"[^]]", "]", false},
@@ -108,7 +114,8 @@ static void the_syntax_of_other_tools_is_refused(void **state)
 {
     static const char *const BAD[] = {"!a",    "*.{key", "@(a|b)", "*(a)",  "a/**.key", "[a",
                                       "a\\",   "^a",     "a\\b",   " a",    ".*.key$",  "a ",
-                                      "[a/b]", "[!]",    "[]",     "a\\/b", "a|b",      "a/b/c**"};
+                                      "[a/b]", "[!]",    "[]",     "a\\/b", "a|b",      "a/b/c**",
+                                      "a**/b", "{",      "[^]"};
     for (size_t i = 0; i < COUNT(BAD); i++) {
         const struct bytes patterns[] = {bytes_str(BAD[i]), bytes_str("a"), bytes_str(BAD[i])};
         const struct keytext_filter filter = {.patterns = patterns + i % 2, .pattern_count = 2};
@@ -129,6 +136,8 @@ static void a_pattern_that_repeats_the_root_is_found(void **state)
                 {"a/a/b", "/a/a/", "a", "b"},
                 {"/app/live", "app/", "app", "live"},
                 {"/cfg/APP_KEY", "/cfg/APP_", "cfg", "KEY"},
+                {"cfg/other", "/cfg/APP_", "cfg", "other"},
+                {"cfg/APP_", "/cfg/APP_", "cfg", "APP_"},
                 {"config/a", "conf/", NULL, NULL},
                 {"srv/a", "/srv/conf/", NULL, NULL},
                 {"a/conf/b", "conf/", NULL, NULL},
@@ -140,8 +149,10 @@ static void a_pattern_that_repeats_the_root_is_found(void **state)
                 {"", "a/", NULL, NULL}};
     for (size_t i = 0; i < COUNT(ROWS); i++) {
         struct keytext_start s;
-        const bool repeats =
-            keytext_repeats_root(bytes_str(ROWS[i].pattern), bytes_str(ROWS[i].root), &s);
+        struct errmsg longer; /* the root has no terminator */
+        errmsg_set(&longer, "%s/x/", ROWS[i].root);
+        const struct bytes root = bytes_of(longer.text, strlen(ROWS[i].root));
+        const bool repeats = keytext_repeats_root(bytes_str(ROWS[i].pattern), root, &s);
         if (repeats != (ROWS[i].top != NULL)) fail_msg("%s gives %d", ROWS[i].pattern, repeats);
         if (!repeats) continue;
         assert_true(bytes_eq(s.top, bytes_str(ROWS[i].top)));
