@@ -31,6 +31,7 @@ static struct cluster {
     struct errmsg calls;
     uint64_t now_ns, timeout_ns, wait_ns;
     bool persists, prefers_stream;
+    uint8_t read_key;
 } cluster;
 
 static struct follower f;
@@ -147,6 +148,7 @@ static int respond_to_range(const Etcdserverpb__RangeRequest *q, ProtobufCMessag
     const int rc = of_mark ? cluster.mark_rc : cluster.read_rc;
     note(of_mark ? "mark" : "read", q->revision);
     assert_true(q->key.len == 1 && (of_mark || q->count_only));
+    cluster.read_key = q->key.data[0];
     header.revision = cluster.revision;
     kv = last_put();
     r = (Etcdserverpb__RangeResponse){.header = &header, .kvs = &kv, .n_kvs = 1, .count = exists};
@@ -425,8 +427,10 @@ static void test_a_compaction_is_a_gap(void **state)
     cluster.due = CANCELLATION;
     NEXT(E_COMPACTED, FOLLOW_COMPACTED, "");
     assert_false(follow_is_compacted(&f, &f.range));
+    assert_int_equal(cluster.read_key, 'k');
     cluster.read_rc = E_COMPACTED;
     assert_true(follow_is_compacted(&f, &(struct client_watcher){.next = 2}));
+    assert_int_equal(cluster.read_key, '\0');
     assert_string_equal(cluster.calls.text, "read6 read2 ");
 }
 
@@ -439,6 +443,17 @@ static void test_a_wait_ends_at_its_time(void **state)
     assert_true(cluster.now_ns == 13 * S && cluster.wait_ns == 2 * S);
     assert_int_equal(follow_next(&f, 13 * S, &em), E_AGAIN);
     assert_int_equal(cluster.wait_ns, 1);
+}
+
+static void test_only_a_revision_that_was_both_received_and_reached_must_stay(void **state)
+{
+    begin(LINEAGE);
+    f.range.next = START + 10;
+    NEXT(0, FOLLOW_NO_GAP, "status ");
+    f.range.next = 3;
+    cluster.lag = START - 2;
+    cluster.due = NOTICE;
+    NEXT(0, FOLLOW_NO_GAP, "");
 }
 
 int main(void)
@@ -460,6 +475,7 @@ int main(void)
         cmocka_unit_test(test_a_wary_follower_trusts_only_one_stream_whose_revision_never_falls),
         cmocka_unit_test(test_a_compaction_is_a_gap),
         cmocka_unit_test(test_a_wait_ends_at_its_time),
+        cmocka_unit_test(test_only_a_revision_that_was_both_received_and_reached_must_stay),
     };
     return cmocka_run_group_tests_name("follow: gaps", tests, NULL, NULL);
 }

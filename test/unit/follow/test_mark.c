@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "base/crc32c.h"
 #include "follow/mark.h"
 #include "os/heap.h"
 #include "pb/pack.h"
@@ -101,6 +102,11 @@ static void a_key_that_one_transaction_puts_and_deletes_keeps_the_earlier_mark(v
     follow_mark_events(&m, events, 3);
     assert_int_equal(m.revision, 9);
     assert_true(m.deleted);
+    events[0] = NULL; /* the search ends at the first event of another revision */
+    kvs[1].mod_revision--;
+    m.revision = 5;
+    follow_mark_events(&m, events, 3);
+    assert_int_equal(m.revision, 9);
 }
 
 static void behind_a_filter_the_transaction_may_have_undone_the_event(void **state)
@@ -140,13 +146,16 @@ static void the_line_gives_the_mark_back(void **state)
         mark_of(sample(), MVCCPB__EVENT__EVENT_TYPE__PUT),
         mark_of(sample(), MVCCPB__EVENT__EVENT_TYPE__DELETE),
         {.revision = INT64_MAX, .digest = UINT32_MAX, .key_len = FOLLOW_MARK_KEY_BYTES_MAX},
+        {.revision = 1, .key_len = 1},
         {.revision = 0}};
     for (const struct follow_mark *m = marks; m < marks + sizeof marks / sizeof *marks; m++) {
-        struct follow_mark got = {.revision = 1};
+        struct follow_mark got = {.revision = 2, .filtered = true};
         struct buf text = text_of(m);
+        assert_int_equal(text.len == strlen(FIRST_LINE), m->revision == 0);
         assert_int_equal(buf_put_str(&text, "old tail\n"), 0);
         follow_mark_get(buf_bytes(&text), &got);
         assert_int_equal(got.revision, m->revision);
+        assert_true(got.revision == 0 || !got.filtered);
         assert_int_equal(got.deleted, m->deleted);
         assert_int_equal(got.digest, m->digest);
         assert_true(bytes_eq(bytes_of(got.key, got.key_len), bytes_of(m->key, m->key_len)));
@@ -171,6 +180,25 @@ static void a_changed_or_truncated_file_has_no_mark(void **state)
     buf_deinit(&text);
 }
 
+static void a_line_needs_all_of_its_fields(void **state)
+{
+    static const char FIELDS[] = "0000000000000009"
+                                 "1"
+                                 "00000000"
+                                 "6b0a00";
+    const struct follow_mark m = mark_of(sample(), MVCCPB__EVENT__EVENT_TYPE__DELETE);
+    struct buf text = text_of(&m);
+    assert_memory_equal(text.data + strlen(FIRST_LINE), FIELDS, strlen(FIELDS));
+    for (size_t cut = strlen("6b0a00"); cut <= strlen(FIELDS); cut++) {
+        struct follow_mark got = m;
+        text.len = strlen(FIRST_LINE) + strlen(FIELDS) - cut;
+        assert_int_equal(buf_printf(&text, "%08x\n", (unsigned)crc32c(buf_bytes(&text))), 0);
+        follow_mark_get(buf_bytes(&text), &got);
+        assert_int_equal(got.revision, 0);
+    }
+    buf_deinit(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -181,6 +209,7 @@ int main(void)
         cmocka_unit_test(behind_a_filter_the_transaction_may_have_undone_the_event),
         cmocka_unit_test(the_line_gives_the_mark_back),
         cmocka_unit_test(a_changed_or_truncated_file_has_no_mark),
+        cmocka_unit_test(a_line_needs_all_of_its_fields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,14 @@
 /* Resume files: what their identity remembers, and when it does not apply. */
+#include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -26,6 +29,15 @@ struct world {
     struct errmsg warning, em;
 };
 
+static const char *anothers; /* a file that is another user's, in a sticky directory; or NULL */
+
+int unlink(const char *name)
+{
+    if (anothers == NULL || strcmp(name, anothers) != 0) return unlinkat(AT_FDCWD, name, 0);
+    errno = EPERM;
+    return -1;
+}
+
 static void count_warning(void *arg, const char *text)
 {
     struct world *w = arg;
@@ -38,6 +50,16 @@ static int lowest_free_fd(void)
     const int fd = dup(STDERR_FILENO);
     assert_int_equal(close(fd), 0);
     return fd;
+}
+
+/* Without its capabilities, root is bound by the modes of files too. */
+static void use_capabilities(bool uses)
+{
+    struct __user_cap_header_struct self = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3] = {0};
+    assert_int_equal(syscall(SYS_capget, &self, sets), 0);
+    sets[0].effective = uses ? sets[0].permitted : 0;
+    assert_int_equal(syscall(SYS_capset, &self, sets), 0);
 }
 
 /* Compares a message that has the file's path in it. */
@@ -78,6 +100,8 @@ static int set_up(void **state)
 
 static int tear_down(void **state)
 {
+    use_capabilities(true);
+    anothers = NULL;
     assert_int_equal(lowest_free_fd(), ((struct world *)*state)->free_fd);
     tempdir_deinit(&((struct world *)*state)->dir);
     return 0;
@@ -148,7 +172,10 @@ static void an_identity_may_have_more_lines_but_no_higher_format(void **state)
 
 static int save(struct world *w, struct resume_cluster cluster, int64_t revision)
 {
-    return resume_save(&w->r, cluster, revision, &w->em);
+    w->em.text[0] = '\0';
+    const int rc = resume_save(&w->r, cluster, revision, &w->em);
+    assert_int_equal(w->em.text[0] != '\0', rc < 0);
+    return rc;
 }
 
 static void the_identity_fits_the_file_before_and_after_a_save(void **state)
@@ -213,20 +240,25 @@ static void a_refusal_lasts_until_a_script_writes_the_file(void **state)
 }
 
 #define NUMBER(digit) "000000000000000" digit
+#define FOUR_NUMBERS  NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("9")
 
 static void an_identity_needs_its_first_five_numbers(void **state)
 {
-    static const char *const TEXTS[] = {
-        NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("9") " " NUMBER("0") "\n" NUMBER(
-            "0") " " NUMBER("5") "\n",
-        NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("9") "\n",
-        NUMBER("b") " " NUMBER("0") " " NUMBER("9") " " NUMBER("x") " " NUMBER("0") "\n",
-    };
+    static const struct {
+        const char *text;
+        bool is_valid;
+    } ROWS[] = {{FOUR_NUMBERS " " NUMBER("0") "\n", true},
+                {FOUR_NUMBERS " " NUMBER("0") "\n" NUMBER("0") " " NUMBER("5") "\n", true},
+                {FOUR_NUMBERS " " NUMBER("0") " " NUMBER("9"), true},
+                {FOUR_NUMBERS " " NUMBER("0"), false},
+                {FOUR_NUMBERS " " NUMBER("x") "\n", false},
+                {FOUR_NUMBERS "\n", false}};
     struct world *w = *state;
-    for (size_t i = 0; i < sizeof TEXTS / sizeof *TEXTS; i++) {
-        write_file(w->identity, TEXTS[i]);
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        write_file(w->identity, ROWS[i].text);
         assert_int_equal(load(w, "key"), 0);
-        assert_int_equal(w->r.cluster_id, i == 0 ? CLUSTER.id : 0);
+        assert_int_equal(w->r.cluster_id, ROWS[i].is_valid ? CLUSTER.id : 0);
+        assert_false(w->r.is_awaited);
         assert_int_equal(w->r.lineage, 0); /* 0.7.0 leaves the rest of a longer line */
     }
     assert_int_equal(unlink(w->identity), 0);
@@ -251,6 +283,70 @@ static void a_file_that_cannot_be_used_is_named(void **state)
     assert_non_null(strstr(w->em.text, w->path));
 }
 
+static void a_response_without_a_cluster_id_is_no_move(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(save(w, (struct resume_cluster){.reached = 10}, 10), 0);
+    assert_int_equal(w->warnings, 0);
+}
+
+static void the_identity_is_written_in_place_even_as_descriptor_0(void **state)
+{
+    static const int STALE_ERRORS[] = {EACCES, EPERM};
+    struct world *w = *state;
+    char other_name[TEMPDIR_PATH_BYTES_MAX];
+    struct stat st;
+    const int input = dup(STDIN_FILENO);
+    assert_int_equal(link(w->identity, tempdir_path(&w->dir, "link", other_name)), 0);
+    assert_int_equal(close(STDIN_FILENO), 0);
+    for (size_t i = 0; i < sizeof STALE_ERRORS / sizeof *STALE_ERRORS; i++) {
+        errno = STALE_ERRORS[i];
+        assert_int_equal(save(w, (struct resume_cluster){CLUSTER.id, i + 1, 9}, 9), 0);
+        assert_int_equal(load(w, "key"), 0);
+        assert_int_equal(w->r.lineage, i + 1);
+    }
+    assert_int_equal(dup(input), STDIN_FILENO);
+    assert_true(close(input) == 0 && stat(w->identity, &st) == 0);
+    assert_int_equal(st.st_nlink, 2);
+}
+
+static void an_identity_without_access_is_replaced_only_by_a_save(void **state)
+{
+    struct world *w = *state;
+    use_capabilities(false);
+    assert_int_equal(chmod(w->identity, 0), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_true(w->r.cluster_id == 0 && access(w->identity, F_OK) == 0);
+    assert_int_equal(chmod(w->dir.path, 0500), 0);
+    const int rc = save(w, CLUSTER, 9);
+    assert_int_equal(chmod(w->dir.path, 0700), 0);
+    assert_int_equal(rc, err_from_errno(EACCES));
+    assert_int_equal(save(w, CLUSTER, 10), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_int_equal(w->r.cluster_id, CLUSTER.id);
+}
+
+static void a_link_in_place_of_the_identity_is_neither_followed_nor_replaced(void **state)
+{
+    struct world *w = *state;
+    assert_int_equal(unlink(w->identity), 0);
+    assert_int_equal(symlink(w->path, w->identity), 0);
+    assert_int_equal(save(w, CLUSTER, 10), err_from_errno(ELOOP));
+    assert_int_equal(load(w, "key"), 0);
+    assert_int_equal(w->r.revision, 9);
+}
+
+static void an_identity_that_must_stay_does_not_hold_the_revision_back(void **state)
+{
+    struct world *w = *state;
+    use_capabilities(false);
+    assert_int_equal(chmod(w->identity, 0400), 0);
+    anothers = w->identity;
+    assert_int_equal(save(w, CLUSTER, 10), 0);
+    assert_int_equal(load(w, "key"), 0);
+    assert_true(w->r.revision == 10 && w->r.cluster_id == 0);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -267,6 +363,11 @@ int main(void)
         CASE(an_identity_needs_its_first_five_numbers),
         CASE(a_file_that_cannot_be_used_is_named),
         CASE(an_identity_may_have_more_lines_but_no_higher_format),
+        CASE(a_response_without_a_cluster_id_is_no_move),
+        CASE(the_identity_is_written_in_place_even_as_descriptor_0),
+        CASE(an_identity_without_access_is_replaced_only_by_a_save),
+        CASE(a_link_in_place_of_the_identity_is_neither_followed_nor_replaced),
+        CASE(an_identity_that_must_stay_does_not_hold_the_revision_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
