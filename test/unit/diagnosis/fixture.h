@@ -18,10 +18,11 @@
 #include "test_heap.h"
 
 enum { SIZE = 3, APPLIED = 5000, REVISION = 100, QUOTA = 1000 * 1000 * 1000, QUERIES_MAX = 16 };
-#define NOW_S INT64_C(1800000000) /* 2027-01-15 */
-#define DAY_S INT64_C(86400)
+#define NO_QUOTA INT64_MIN
+#define NOW_S    INT64_C(1800000000) /* 2027-01-15 */
+#define DAY_S    INT64_C(86400)
 
-enum list { RIGHT_LIST, NO_LIST, M1_AS_LEARNER, WITHOUT_M1, LISTS };
+enum list { RIGHT_LIST, NO_LIST, M1_AS_LEARNER, WITHOUT_M1, M1_REPLACED, LISTS };
 
 struct fake {
     int down; /* the error of its status request */
@@ -42,6 +43,9 @@ struct fake {
     bool split_off;    /* with `foreign`: it has our ID */
     bool writes;       /* each status has applied one more entry than the last */
     uint32_t other_lineages;
+    const char *name, *second_error, *second_peer_url;
+    int second_dial_rc;
+    int64_t quota; /* 0: QUOTA; NO_QUOTA: the status has none */
 };
 
 struct row {
@@ -54,6 +58,7 @@ struct row {
     bool strict;
     bool ordered; /* in another order of the members, other ones are named */
     int64_t own_expires_s;
+    const char *queries; /* NULL, or a part of the world's `trace` */
 };
 
 struct world {
@@ -65,8 +70,9 @@ struct world {
     Etcdserverpb__HashKVResponse hashes[SIZE];
     Etcdserverpb__Member entries[LISTS][SIZE], *pointers[LISTS][SIZE];
     Etcdserverpb__MemberListResponse lists[LISTS];
-    char errors[SIZE][64], urls[SIZE][32], versions[SIZE][8];
-    char *error_of[SIZE], *url_of[SIZE], nothing[1];
+    char errors[SIZE][2][64], urls[SIZE][2][32], versions[SIZE][8];
+    char *errors_of[SIZE][2], *urls_of[SIZE][2], nothing[1];
+    struct errmsg trace; /* each query's name and its members, as in "status12 hash2 " */
     size_t hash_rounds, logins;
     size_t turn; /* the place of m1 in the cluster and in the lists */
 };
@@ -75,6 +81,14 @@ static inline struct bytes metrics_of(const char *text)
 {
     return text == NULL ? BYTES_EMPTY : bytes_of(text, strlen(text) + 1);
 }
+
+static inline char *copy_of(const char *text, const char *otherwise, char *out, size_t size)
+{
+    (void)snprintf(out, size, "%s", text != NULL ? text : otherwise);
+    return out;
+}
+
+#define COPY(text, otherwise, array) copy_of(text, otherwise, array, sizeof(array))
 
 static inline size_t place_of(const struct world *w, size_t i)
 {
@@ -89,10 +103,10 @@ static inline void make_list(struct world *w, enum list kind)
         const struct fake *f = &w->row->m[i];
         if (i == 0 && kind == WITHOUT_M1) continue;
         w->entries[kind][i] =
-            (Etcdserverpb__Member){.id = i + 1,
+            (Etcdserverpb__Member){.id = i == 0 && kind == M1_REPLACED ? 9 : i + 1,
                                    .name = f->nameless ? w->nothing : w->members[i].name,
-                                   .n_peerurls = 1,
-                                   .peerurls = &w->url_of[i],
+                                   .n_peerurls = f->second_peer_url != NULL ? 2 : 1,
+                                   .peerurls = w->urls_of[i],
                                    .n_clienturls = !f->unstarted,
                                    .islearner = f->learner || (kind == M1_AS_LEARNER && i == 0)};
         w->pointers[kind][w->lists[kind].n_members++] = &w->entries[kind][i];
@@ -103,10 +117,10 @@ static inline void make_status(struct world *w, size_t i)
 {
     const struct fake *f = &w->row->m[i];
     const int64_t size = f->size != 0 ? f->size : QUOTA / 100;
-    (void)snprintf(w->errors[i], sizeof w->errors[i], "%s", f->error != NULL ? f->error : "");
-    (void)snprintf(w->versions[i], sizeof w->versions[i], "%s",
-                   f->version != NULL ? f->version : "3.7.1");
-    w->error_of[i] = w->errors[i];
+    const int64_t quota = f->quota != 0 ? f->quota : QUOTA;
+    w->errors_of[i][0] = COPY(f->error, "", w->errors[i][0]);
+    w->errors_of[i][1] = COPY(f->second_error, "", w->errors[i][1]);
+    (void)COPY(f->version, "3.7.1", w->versions[i]);
     w->headers[i].revision = f->revision != 0 ? f->revision : REVISION;
     w->statuses[i][0] = w->statuses[i][1] =
         (Etcdserverpb__StatusResponse){.header = &w->headers[i],
@@ -114,12 +128,12 @@ static inline void make_status(struct world *w, size_t i)
                                        .leader = !f->leaderless,
                                        .raftindex = APPLIED - f->behind + f->busy,
                                        .raftappliedindex = APPLIED - f->behind,
-                                       .n_errors = f->error != NULL,
-                                       .errors = &w->error_of[i],
+                                       .n_errors = (f->error != NULL) + (f->second_error != NULL),
+                                       .errors = w->errors_of[i],
                                        .islearner = f->learner || f->unpromoted,
                                        .dbsize = size,
                                        .dbsizeinuse = size - f->unused,
-                                       .dbsizequota = QUOTA,
+                                       .dbsizequota = quota == NO_QUOTA ? 0 : quota,
                                        .dbsizeuncompressed = f->uncompressed,
                                        .historyid = f->lineage,
                                        .historycase = f->cause,
@@ -138,9 +152,9 @@ static inline void make_member(struct world *w, size_t i)
                                    .why = {"why"}};
     (void)snprintf(m->name, sizeof m->name, "m%zu", i + 1);
     (void)snprintf(m->endpoint, sizeof m->endpoint, "%s", f->unstarted ? "" : "host:2379");
-    (void)snprintf(w->urls[i], sizeof w->urls[i], "%s",
-                   f->peer_url != NULL ? f->peer_url : "http://host:2380");
-    w->url_of[i] = w->urls[i];
+    if (f->name != NULL) (void)COPY(f->name, "", m->name);
+    w->urls_of[i][0] = COPY(f->peer_url, "http://host:2380", w->urls[i][0]);
+    w->urls_of[i][1] = COPY(f->second_peer_url, "", w->urls[i][1]);
     w->cluster.members[place_of(w, i)] = m;
     make_status(w, i);
     if (f->down < 0) m->metrics = metrics_of(f->metrics);
@@ -221,9 +235,31 @@ static inline void answer(struct world *w, struct diagnosis *d, enum diagnosis_q
         m->metrics = metrics_of(f->later_metrics);
     if (query == DIAGNOSIS_MEMBERS)
         a->members = f->list_changes ? &w->lists[RIGHT_LIST] : m->members;
-    if (query == DIAGNOSIS_PEER_URLS) a->dials[0] = f->dial_rc;
+    if (query == DIAGNOSIS_PEER_URLS) {
+        a->dials[0] = f->dial_rc;
+        a->dials[1] = f->second_peer_url != NULL ? f->second_dial_rc : E_CONNREFUSED; /* stale */
+    }
     if (query == DIAGNOSIS_CERTIFICATES && f->expires_s != 0)
         diagnosis_note_expiry(&a->certificate, f->expires_s, bytes_str("CN=served"));
+}
+
+static inline void trace_query(struct world *w, const struct diagnosis *d, enum diagnosis_query q)
+{
+    static const char *const NAMES[] = {[DIAGNOSIS_SAMPLE] = "sample",
+                                        [DIAGNOSIS_STATUS] = "status",
+                                        [DIAGNOSIS_STATUS_TWICE] = "twice",
+                                        [DIAGNOSIS_HASH] = "hash",
+                                        [DIAGNOSIS_METRICS] = "metrics",
+                                        [DIAGNOSIS_MEMBERS] = "members",
+                                        [DIAGNOSIS_EMPTY_LOGIN] = "login",
+                                        [DIAGNOSIS_PEER_URLS] = "dial",
+                                        [DIAGNOSIS_CERTIFICATES] = "certificates"};
+    const struct errmsg before = w->trace;
+    char asked[SIZE + 1] = "";
+    for (size_t i = 0; i < w->cluster.count; i++) {
+        if (d->asked[place_of(w, i)]) asked[strlen(asked)] = (char)('1' + i);
+    }
+    errmsg_set(&w->trace, "%s%s%s ", before.text, NAMES[q], asked);
 }
 
 /* Answers until the diagnosis is done. Returns the number of queries. */
@@ -232,6 +268,7 @@ static inline size_t examine(struct world *w, struct diagnosis *d)
     size_t count = 0;
     for (enum diagnosis_query q; (q = diagnosis_next(d)) != DIAGNOSIS_DONE; count++) {
         assert_true(count < QUERIES_MAX);
+        trace_query(w, d, q);
         w->hash_rounds += q == DIAGNOSIS_HASH;
         for (size_t i = 0; i < w->cluster.count; i++) {
             if (d->asked[place_of(w, i)]) answer(w, d, q, i);
@@ -304,6 +341,8 @@ static inline void expect_row(const char *check, const struct row *row)
     }
     if (seen <= SIZE && row->findings[seen] != NULL)
         fail_msg("%s: \"%s\" is missing", row->name, row->findings[seen]);
+    if (row->queries != NULL && strstr(w.trace.text, row->queries) == NULL)
+        fail_msg("%s: \"%s\" is not in \"%s\"", row->name, row->queries, w.trace.text);
     diagnosis_free(d);
     test_heap_check_empty(&heap);
     for (size_t turn = 1; !row->ordered && turn < count_of(row); turn++) {

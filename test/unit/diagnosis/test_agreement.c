@@ -13,7 +13,7 @@ static void the_minority_of_a_lineage_is_blamed(void **state)
          .m = {[0] = {.lineage = 7}, [1] = {.lineage = 7}, [2] = {.lineage = 8}},
          .findings = {"broken m3: belongs to lineage 0000000000000008"}},
         {.name = "no majority",
-         .m = {[0] = {.lineage = 7}, [1] = {.lineage = 8}},
+         .m = {[0] = {.lineage = 1}, [1] = {.lineage = 2}},
          .count = 2,
          .findings = {"broken m1: but m2 to", "broken m2: but m1 to"}},
         {.name = "it has stepped aside",
@@ -95,7 +95,8 @@ static void only_comparable_data_is_compared(void **state)
          .findings = {"skipped m3: covers the same revisions"}},
         {.name = "always compacted",
          .m = {[2] = {.hash_rc = E_COMPACTED}},
-         .findings = {"skipped m3: gave no hash: why"}},
+         .findings = {"skipped m3: gave no hash: why"},
+         .queries = "twice123 hash123 hash123 hash123 dial"},
         {.name = "learner",
          .m = {[2] = {.learner = true}},
          .findings = {"ok -: 2 members agree", "skipped m3: was not compared"}},
@@ -137,6 +138,13 @@ static void only_comparable_data_is_compared(void **state)
          .m = {{.hash = 1}, {.hash = 2}, {.hash_rc = E_TIMEOUT}},
          .findings = {"broken m1: from 1 of the 1 other members at revision 100 |",
                       "broken m2: from 1 of the 1", "skipped m3: gave no hash"}},
+        {.name = "a compaction between the last two",
+         .m = {{.hash_rc = E_TIMEOUT}, {.compacted = 50}, {.later_compacted = 50}},
+         .findings = {"skipped m1: gave no hash"},
+         .queries = "twice123 hash123 hash123 dial"},
+        {.name = "never compacted",
+         .m = {{.compacted = -1, .hash = 1}, {.compacted = -1}, {.compacted = -1}},
+         .findings = {"broken m1: other members at revision 100 |"}},
     };
     EXPECT_ROWS("hashes", ROWS);
 }
@@ -189,7 +197,8 @@ static void an_auth_revision_must_stay_lower(void **state)
          .m = {{.metrics = "etcd_debugging_auth_revision 0\n"},
                {.metrics = "etcd_debugging_auth_revision 2\n"}},
          .findings = {"broken m1: revision 0 where m2 has 2",
-                      "broken m2: revision 2 where m1 has 0", "skipped m3: not compared"}},
+                      "broken m2: revision 2 where m1 has 0", "skipped m3: not compared"},
+         .queries = "status123 metrics12 dial"},
         {.name = "most are at zero",
          .m = {{.metrics = "etcd_debugging_auth_revision 0\n"},
                {.metrics = "etcd_debugging_auth_revision 0\n"},
@@ -212,6 +221,11 @@ static void an_auth_revision_must_stay_lower(void **state)
                 .later_metrics = "etcd_debugging_auth_revision 3\n"}},
          .count = 2,
          .findings = {"ok -: 2 members agree"}},
+        {.name = "only those with a revision are asked again",
+         .m = {[1] = {.metrics = "etcd_debugging_auth_revision 2\n"},
+               [2] = {.metrics = "etcd_debugging_auth_revision 3\n"}},
+         .findings = {"skipped m1: not compared", "broken m2: revision 2", "broken m3: revision 3"},
+         .queries = "status123 metrics23 dial"},
     };
     EXPECT_ROWS("auth-revision", ROWS);
 }
@@ -253,6 +267,9 @@ static void a_member_list_must_stay_different(void **state)
         {.name = "a learner has no vote",
          .m = {{.learner = true}, {.list = WITHOUT_M1}},
          .findings = {"broken m2: than m3 does", "broken m3: than m2 does"}},
+        {.name = "as many members, but others",
+         .m = {[2] = {.list = M1_REPLACED}},
+         .findings = {"broken m3: lists other members"}},
     };
     EXPECT_ROWS("member-list", ROWS);
 }

@@ -78,6 +78,36 @@ static void the_peers_reports_outweigh_the_dials(void **state)
         {.name = "white space",
          .m = {{.peer_url = "http://host:2380 "}},
          .findings = {"warning -: member 1: it begins or ends with white space"}},
+        {.name = "the second URL refuses",
+         .m = {{.second_peer_url = "http://b:1", .second_dial_rc = E_CONNREFUSED}},
+         .findings = {"warning m1: nothing listens at its peer URL http://b:1,"}},
+        {.name = "a second URL shows that there is no firewall",
+         .m = {{.dial_rc = E_CONNREFUSED, .second_peer_url = "http://b:1"},
+               {.dial_rc = E_CONNREFUSED}},
+         .count = 2,
+         .findings = {"warning m1: nothing listens", "warning m2: nothing listens"}},
+        {.name = "the second URL is misspelled",
+         .m = {{.second_peer_url = " http://b:1"}},
+         .findings = {"warning -: member 1: it begins or ends with white space"}},
+        {.name = "all URLs that are missed are named",
+         .m = {{.name = "a",
+                .metrics = "etcd_network_peer_reachable{To=\"2\"} 1\n"
+                           "etcd_server_id{server_id=\"1\"} 1\n"},
+               {.metrics = "etcd_network_peer_reachable{To=\"1\"} 1\n"
+                           "etcd_server_id{server_id=\"2\"} 1\n"},
+               {.second_peer_url = "http://b:1"}},
+         .findings =
+             {"warning m3: a, m2 cannot reach it at its peer URL http://host:2380,http://b:1 |"}},
+        {.name = "it has served before, and dials out",
+         .m = {{.metrics = "etcd_server_id{server_id=\"1\"} 1\n"
+                           "etcd_network_peer_inbound{From=\"2\"} 1\n"},
+               {.down = E_TIMEOUT}},
+         .count = 2,
+         .findings = {"ok -: 1 of 1"}},
+        {.name = "a silent member is not in the list",
+         .m = {{.down = E_TIMEOUT}, {.list = WITHOUT_M1}},
+         .count = 2,
+         .findings = {"ok -: 1 of 1"}},
     };
     EXPECT_ROWS("peer-urls", ROWS);
 }
@@ -159,6 +189,15 @@ static void the_first_expiry_counts(void **state)
          .m = {{.expires_s = INT64_C(4107542400)}},
          .findings = {"ok -: 2100-03-01"}},
         {.name = "nobody responds", .m = {{.down = E_TIMEOUT}}, .count = 1},
+        {.name = "the served one is in the metrics too",
+         .m = {{.expires_s = NOW_S,
+                .metrics =
+                    "etcd_server_tls_certificate_expiry_timestamp_seconds{a=\"b\"} 1800000000\n"}},
+         .findings = {"warning m1: 2027-01-15: CN=served"}},
+        {.name = "one learner",
+         .m = {{.learner = true}},
+         .count = 1,
+         .findings = {"ok -: none was seen"}},
     };
     EXPECT_ROWS("certificates", ROWS);
 }

@@ -48,6 +48,22 @@ static void an_alarm_gets_its_likely_cause(void **state)
          .m = {{.error = "condition:diverged"}, {.error = "memberID:2 alarm:CORRUPT", .behind = 1}},
          .count = 2,
          .findings = {"broken -: CORRUPT on m2"}},
+        {.name = "two alarms",
+         .m = {{.error = "memberID:1 alarm:CORRUPT", .second_error = "memberID:1 alarm:NOSPACE"}},
+         .count = 1,
+         .findings = {"broken -: CORRUPT on m1", "broken -: NOSPACE on m1"}},
+        {.name = "the reason follows the alarm",
+         .m = {{.error = "memberID:1 alarm:NOSPACE", .second_error = "condition:disk_full"}},
+         .count = 1,
+         .findings = {"broken -: because its disk is full"}},
+        {.name = "another reason",
+         .m = {{.error = "memberID:1 alarm:NOSPACE", .second_error = "condition:disk_slow"}},
+         .count = 1,
+         .findings = {"broken -: its store is at 1% of the quota"}},
+        {.name = "a disabled quota",
+         .m = {{.error = "memberID:1 alarm:NOSPACE", .quota = -1}},
+         .count = 1,
+         .findings = {"broken -: its store is at 0% of the quota of 0 B"}},
     };
     EXPECT_ROWS("alarms", ROWS);
 }
@@ -83,6 +99,20 @@ static void a_condition_is_broken_if_it_fails_probes(void **state)
          .findings = {"ok -: no member"}},
     };
     EXPECT_ROWS("condition", ROWS);
+    for (enum health_reason r = 0; r < HEALTH_REASONS; r++) {
+        const struct health_reason_row *reason = health_reason_row(r);
+        struct errmsg error;
+        struct errmsg finding;
+        errmsg_set(&error, HEALTH_REASON_PREFIX "%s", reason->name);
+        errmsg_set(&finding, "%s m1: has stepped aside: %s | %s",
+                   reason->check != NULL ? "broken" : "warning", reason->text, reason->advice);
+        const struct row row = {
+            .name = reason->name,
+            .m = {{.error = "memberID:1 alarm:NOSPACE", .second_error = error.text}},
+            .count = 1,
+            .findings = {finding.text}};
+        expect_row("condition", &row);
+    }
 }
 
 #define WARNING "etcd_server_quota_warning_percent "
@@ -147,6 +177,17 @@ static void the_quota_warns_before_it_is_full(void **state)
                {.metrics = "etcd_debugging_mvcc_current_revision 1\n"
                            "etcd_debugging_mvcc_compact_revision 1\n"}},
          .findings = {"ok -: history: 0 revisions |"}},
+        {.name = "only the metrics have the quota",
+         .m = {{.quota = NO_QUOTA, .metrics = "etcd_server_quota_backend_bytes 20000000\n"}},
+         .findings = {"ok -: at 50% of its quota |"}},
+        {.name = "an unknown or disabled quota",
+         .m = {{.quota = NO_QUOTA, .uncompressed = 1}, {.quota = -1, .uncompressed = 1}},
+         .count = 2,
+         .findings = {"ok -: at 0% of its quota |"}},
+        {.name = "the smallest quota",
+         .m = {{.quota = 1, .size = 1, .uncompressed = 2}},
+         .findings = {"warning m1: takes 2 B uncompressed",
+                      "warning m1: 1 B is 100% of the quota of 1 B"}},
     };
     EXPECT_ROWS("quota", ROWS);
 }
@@ -172,9 +213,9 @@ static void memory_is_judged_by_its_stage(void **state)
                       "watchers, leases, connections and requests; 1.0 kB for libraries"}},
         {.name = "no use is negative",
          .m = {{.metrics = "etcd_server_memory_shedding 1\n"
-                           "etcd_server_memory_index_bytes 2000\n"}},
+                           "etcd_server_memory_index_bytes 1\n"}},
          .findings =
-             {"warning m1: limit of 0 B; it uses 0 B: 2.0 kB for the index of 0 keys; 0 B for"}},
+             {"warning m1: limit of 0 B; it uses 0 B: 1 B for the index of 0 keys; 0 B for"}},
     };
     EXPECT_ROWS("memory", ROWS);
 }
@@ -232,6 +273,10 @@ static void syncs_are_judged_by_their_99th_percentile(void **state)
                            "etcd_disk_wal_fsync_recent_p99_seconds 2\n"}},
          .count = 2,
          .findings = {"warning m2: 2000.0 ms"}},
+        {.name = "too fast to measure",
+         .m = {{.metrics = "etcd_disk_wal_fsync_duration_seconds_count 100\n"}},
+         .count = 1,
+         .findings = {"ok -: at most 0.0 ms"}},
     };
     EXPECT_ROWS("sync-latency", ROWS);
 }

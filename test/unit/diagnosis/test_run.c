@@ -10,10 +10,14 @@ static void a_healthy_cluster_needs_five_queries(void **state)
     make_world(&w, &ROW);
     struct diagnosis *d = diagnosis_new(&plain_heap, &w.cluster, &limits);
     assert_int_equal(examine(&w, d), 5);
+    assert_string_equal(w.trace.text, "sample123 twice123 hash123 dial123 certificates123 ");
     assert_int_equal(d->skipped_count, 3); /* which need metrics */
     assert_false(diagnosis_links_down(&w.cluster));
     w.members[1].metrics = metrics_of("etcd_server_id{server_id=\"2\"} 1\n"
                                       "etcd_network_peer_reachable{To=\"3\"} 1\n");
+    assert_true(diagnosis_links_down(&w.cluster));
+    w.members[1].metrics = metrics_of("etcd_server_id{server_id=\"2\"} 1\n"
+                                      "etcd_network_peer_reachable{To=\"1\"} 1\n");
     assert_true(diagnosis_links_down(&w.cluster));
     assert_int_equal(diagnosis_next(d), DIAGNOSIS_DONE);
     diagnosis_free(d);
@@ -72,6 +76,51 @@ static void every_allocation_may_fail(void **state)
     assert_true(test_heap_every_failure(run_with, NULL) > 2);
 }
 
+/* Gives the diagnosis of the largest cluster. All its members are like the first of `w`, except
+ * that the last is like the second. */
+static struct diagnosis *examine_largest(struct world *w, const struct diagnosis_limits *limits)
+{
+    w->members[1].metrics = metrics_of(w->row->m[1].metrics);
+    for (size_t i = 0; i < DIAGNOSIS_MEMBERS_MAX; i++)
+        w->cluster.members[i] = &w->members[i == DIAGNOSIS_MEMBERS_MAX - 1];
+    w->cluster.count = DIAGNOSIS_MEMBERS_MAX;
+    struct diagnosis *d = diagnosis_new(&plain_heap, &w->cluster, limits);
+    while (diagnosis_next(d) != DIAGNOSIS_DONE) {
+        for (size_t i = 0; i < DIAGNOSIS_MEMBERS_MAX; i++) {
+            const struct diagnosis_member *m = w->cluster.members[i];
+            d->answers[i] = (struct diagnosis_answer){.earlier = m->status, .members = m->members};
+        }
+    }
+    return d;
+}
+
+static const char *first_message(const struct diagnosis *d, const char *check)
+{
+    const struct diagnosis_finding *findings = (const void *)d->findings.data;
+    for (size_t i = 0; i < d->findings.len / sizeof *findings; i++) {
+        if (strcmp(findings[i].check, check) == 0) return findings[i].message.text;
+    }
+    return "";
+}
+
+static void the_last_member_of_the_largest_cluster_counts_too(void **state)
+{
+    static const struct row ROW = {
+        .m = {{.name = "member1"},
+              {.list = WITHOUT_M1,
+               .metrics = "etcd_server_build_info{commit=\"abc\",release=\"0.8.0\"} 1\n"}}};
+    static const char RELEASES[] = "all serve etcd 3.7.1; releases: ";
+    const struct diagnosis_limits limits = limits_of(&ROW);
+    struct world w;
+    make_world(&w, &ROW);
+    struct diagnosis *d = examine_largest(&w, &limits);
+    assert_int_equal(d->rc, 0);
+    assert_string_equal(first_message(d, "member-list"), "lists other members than member1 does");
+    assert_memory_equal(first_message(d, "versions"), RELEASES, strlen(RELEASES));
+    assert_int_equal(strlen(first_message(d, "versions")), strlen(RELEASES) + 399); /* it is cut */
+    diagnosis_free(d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -79,6 +128,7 @@ int main(void)
         cmocka_unit_test(checks_without_facts_are_listed_as_skipped),
         cmocka_unit_test(a_proxy_is_named_once_as_the_cause_of_skipped_comparisons),
         cmocka_unit_test(every_allocation_may_fail),
+        cmocka_unit_test(the_last_member_of_the_largest_cluster_counts_too),
     };
     return cmocka_run_group_tests_name("diagnosis: run", tests, NULL, NULL);
 }

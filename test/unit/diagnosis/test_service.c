@@ -56,9 +56,17 @@ static void a_silent_member_gets_its_cause(void **state)
         {.name = "a metric without a name comes first",
          .m = {{.down = E_TIMEOUT,
                 .metrics = "etcd_server_awaited_initial_member{member=\"} 1\n"
-                           "etcd_server_awaited_initial_member{member=\"b\"} 1\n"}},
+                           "etcd_server_awaited_initial_member{member=\"b\"} 1\n"
+                           "etcd_server_awaited_initial_member{member=\"c\"} 1\n"}},
          .count = 1,
-         .findings = {"broken m1: initial members b |"}},
+         .findings = {"broken m1: initial members b, c |"}},
+        {.name = "initial, with a short name",
+         .m = {{.unstarted = true, .name = "a"}},
+         .findings = {"warning a: may be the only copy"}},
+        {.name = "only a learner responds",
+         .m = {{.down = E_TIMEOUT}, {.learner = true}},
+         .count = 2,
+         .findings = {"warning m1: does not respond", "warning -: only the given endpoints"}},
     };
     EXPECT_ROWS("reachability", ROWS);
 }
@@ -149,6 +157,11 @@ static void versions_must_agree_but_releases_need_not(void **state)
          .m = {[1] = {.metrics = "etcd_server_build_info{commit=\"abc\",release=\"0.8.0\"} 1\n"}},
          .findings = {"ok -: releases: m1 unknown, m2 0.8.0 (abc), m3 unknown |"}},
         {.name = "all are brief", .m = {{.brief = true}}, .count = 1},
+        {.name = "the shortest texts",
+         .m = {{.version = "4",
+                .metrics = "etcd_server_build_info{commit=\"a\",release=\"1\"} 1\n"}},
+         .count = 1,
+         .findings = {"ok -: all serve etcd 4; release 1 (a) |"}},
     };
     EXPECT_ROWS("versions", ROWS);
 }
