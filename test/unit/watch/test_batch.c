@@ -197,6 +197,15 @@ static void the_ring_has_contiguous_revisions_that_were_new(void **state)
     expect_ring("0000060");
 }
 
+static void the_ring_is_emptied_by_a_gap_and_by_the_last_watcher(void **state)
+{
+    publish(2, 2);
+    publish(4, 4);
+    expect_ring("0004000");
+    assert_int_equal(watch_shard_step(s), 0);
+    expect_ring("0000000");
+}
+
 static void the_oldest_batches_leave_a_full_ring(void **state)
 {
     publish(2, 2);
@@ -251,6 +260,8 @@ static void joining_ends_when_it_has_seen_the_events_of_a_slice(void **state)
     publish(8, 8);
     expect(watch__ring_take(s, 5, 8, SIZE_MAX, &s->live.index), "5-7/7");
     expect(watch__ring_take(s, 6, 8, SIZE_MAX, &s->live.index), "6-8/8");
+    watch__ring_find(s, 7)->count--; /* one event less than a slice */
+    expect(watch__ring_take(s, 5, 8, SIZE_MAX, &s->live.index), "5-8/8");
 }
 
 /* --- kept slices --- */
@@ -374,6 +385,113 @@ static void only_the_deletions_of_the_last_revision_are_weighed(void **state)
     assert_int_equal(sum.deletion_bytes, 20);
 }
 
+static int say_pieces(void *arg, struct watch_watcher *w, const struct watch_out *out)
+{
+    for (size_t i = 0; i < out->piece_count && i < 3; i++)
+        say(&r, "%s ", out->pieces[i].shared != NULL ? "shared" : "copied");
+    return 0;
+}
+
+static void a_stream_shares_a_batch_only_for_a_good_part_of_it(void **state)
+{
+    static char value[10000];
+    static const struct {
+        const char *keys, *want; /* a capital has a long value, and is not watched if it is "X" */
+        bool large, one_revision;
+    } cases[] = {{"aBXc", "shared shared ", false, true},
+                 {"abXc", "copied copied ", false, true},
+                 {"abXc", "shared shared ", true, true},
+                 {"abXc", "copied copied ", true, false}};
+    struct watch_large_set set = {.lock = &r.k.lock};
+    struct rig_watcher w = rig_watcher(1, "B", "", 0);
+    memset(value, 'v', sizeof value - 1);
+    s->opts.sink.events = say_pieces;
+    rig_add(&r, &w);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const int64_t from = mvcc_revision(r.k.m) + 1;
+        s->opts.large = cases[i].large ? &set : NULL;
+        mvcc_entry_begin(r.k.m);
+        for (const char *c = cases[i].keys; *c != '\0'; c++)
+            (void)kit_write(&r.k, *c == 'X' ? "A" : "k", *c < 'a' ? value : "");
+        kit_seal(&r.k);
+        if (!cases[i].one_revision) (void)kit_put(&r.k, "A", "");
+        publish(from, r.told = mvcc_revision(r.k.m));
+        rig_expect(&r, cases[i].want);
+    }
+    watch_remove(&w.w);
+}
+
+static int expect_tight_buffer(void *arg, struct watch_watcher *w, const struct watch_out *out)
+{
+    assert_int_equal(out->pieces[0].shared->len, out->pieces[0].bytes.len);
+    return rig_events(arg, w, out);
+}
+
+static void a_response_with_few_previous_values_keeps_no_spare_memory(void **state)
+{
+    struct rig_watcher w = rig_watcher(1, "c", "", 2);
+    w.w.prev_kv = true;
+    s->opts.sink.events = expect_tight_buffer;
+    rig_add(&r, &w);
+    rig_expect(&r, "1:r6 c d; ");
+    (void)kit_put(&r.k, "d", "");
+    rig_expect(&r, "1:r7 d<value; ");
+    watch_remove(&w.w);
+}
+
+/* Their first and last events are the same, and those between are not. */
+static void watchers_with_other_filters_do_not_share_a_response(void **state)
+{
+    struct rig_watcher w[] = {rig_watcher(1, "e", "g", 7), rig_watcher(2, "e", "g", 7)};
+    for (const char *key = "e\0z\0f\0"; *key != '\0'; key += 2)
+        (void)kit_put(&r.k, key, "1");
+    (void)kit_del(&r.k, "e");
+    (void)kit_put(&r.k, "z", "2");
+    (void)kit_put(&r.k, "f", "2");
+    w[0].w.prev_kv = w[1].w.prev_kv = w[1].w.no_delete = true;
+    rig_add(&r, &w[0]);
+    rig_add(&r, &w[1]);
+    rig_expect(&r, "1:r12 e f -e<1 f<1; 2:r12 e f f<1; ");
+    watch_remove(&w[0].w);
+    watch_remove(&w[1].w);
+}
+
+static void the_arrays_of_a_response_of_many_pieces_are_freed(void **state)
+{
+    struct rig_watcher w = rig_watcher(1, "k", NULL, 0);
+    r.quiet = true;
+    rig_add(&r, &w);
+    for (size_t runs = 2048; runs <= 2049; runs++) {
+        mvcc_entry_begin(r.k.m);
+        for (size_t i = 0; i < 3 * runs; i++)
+            (void)kit_write(&r.k, i % 3 == 0 ? "other" : "k", "");
+        kit_seal(&r.k);
+        r.told = mvcc_revision(r.k.m);
+        publish(r.told, r.told);
+        rig_rest(&r);
+        assert_int_equal(s->piece_cap, runs == 2048 ? runs : 0);
+        assert_int_equal(s->live.hit_cap, runs == 2048 ? runs : 0);
+    }
+    watch_remove(&w.w);
+}
+
+static void a_trim_leaves_room_only_for_the_present_watchers(void **state)
+{
+    struct rig_watcher w[3] = {rig_watcher(1, "a", NULL, 0), rig_watcher(2, "b", "c", 0),
+                               rig_watcher(3, "b", "c", 0)};
+    for (size_t i = 0; i < 3; i++)
+        rig_add(&r, &w[i]);
+    struct map_bytes *keys = &s->live.index.keys;
+    assert_int_equal(map_bytes_reserve(keys, 600), 0);
+    watch_shard_trim(s);
+    assert_int_equal(keys->slot_count, 1024);
+    assert_int_equal(map_bytes_reserve(keys, 1200), 0);
+    watch_shard_trim(s);
+    assert_in_range(keys->slot_count, 2, 16);
+    for (size_t i = 0; i < 3; i++)
+        watch_remove(&w[i].w);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, begin, end)
 
 int main(void)
@@ -394,6 +512,12 @@ int main(void)
         CASE(a_large_slice_is_charged_its_memory),
         CASE(a_response_ends_between_revisions_once_it_is_full),
         CASE(only_the_deletions_of_the_last_revision_are_weighed),
+        CASE(the_ring_is_emptied_by_a_gap_and_by_the_last_watcher),
+        CASE(a_stream_shares_a_batch_only_for_a_good_part_of_it),
+        CASE(a_response_with_few_previous_values_keeps_no_spare_memory),
+        CASE(watchers_with_other_filters_do_not_share_a_response),
+        CASE(the_arrays_of_a_response_of_many_pieces_are_freed),
+        CASE(a_trim_leaves_room_only_for_the_present_watchers),
     };
     return cmocka_run_group_tests_name("watch batches", tests, NULL, NULL);
 }

@@ -49,6 +49,20 @@ static void check(const struct watch_index *ix, const struct one *all, const cha
     assert_int_equal(got, want);
 }
 
+/* A node's furthest end lies in its own subtree, and no child has a higher priority. */
+static void check_tree(const struct one *all)
+{
+    for (const struct one *o = all; o < all + COUNT; o++) {
+        const struct watch_watcher *n = &o->w;
+        if (!o->in || n->end.len == 0 || n->same_prev != NULL) continue;
+        assert_true(n->parent == NULL || n->parent->priority >= n->priority);
+        const struct watch_watcher *above = n->furthest;
+        while (above != NULL && above != n)
+            above = above->parent;
+        assert_ptr_equal(above, n);
+    }
+}
+
 static void test_random(void **state)
 {
     static struct one all[COUNT];
@@ -70,6 +84,7 @@ static void test_random(void **state)
         o->in = !o->in;
         snprintf(key, sizeof key, "%02d", (int)prng_below(&p, 99));
         check(&ix, all, key);
+        if (i < ROUNDS / 20) check_tree(all);
     }
     for (size_t i = 0; i < COUNT; i++) {
         if (all[i].in) watch__index_remove(&ix, &all[i].w);

@@ -54,11 +54,39 @@ static void another_directory_is_not_claimed(void **state)
     assert_false(watch_interest_has(&in, bytes_str("compact_rev_key")));
 }
 
+static void a_directory_counts_up_to_a_length(void **state)
+{
+    static struct watch_interest in;
+    uint8_t key[129] = {0};
+    for (size_t len = sizeof key - 1; len <= sizeof key; len++) {
+        key[len - 1] = '/';
+        watch_interest_add(&in, bytes_of(key, len), BYTES_EMPTY);
+        assert_int_equal(watch_interest_has(&in, bytes_str("other")), len == sizeof key);
+        key[len - 1] = 0;
+    }
+}
+
+static void no_directory_shares_the_count_of_all_keys(void **state)
+{
+    static struct watch_interest in;
+    for (unsigned i = 0; i < 8 * WATCH_INTEREST_SLOTS; i++) {
+        const uint8_t key[] = {(uint8_t)(i % 128 + 128), (uint8_t)(i / 128 + 128), '/'};
+        watch_interest_add(&in, bytes_of(key, sizeof key), BYTES_EMPTY);
+    }
+    assert_false(watch_interest_has(&in, bytes_str("other")));
+    uint32_t sum = 0;
+    for (size_t i = 1; i < WATCH_INTEREST_SLOTS; i++)
+        sum += in.counts[i];
+    assert_int_equal(sum, 8 * WATCH_INTEREST_SLOTS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_key_of_every_range_is_claimed),
         cmocka_unit_test(another_directory_is_not_claimed),
+        cmocka_unit_test(a_directory_counts_up_to_a_length),
+        cmocka_unit_test(no_directory_shares_the_count_of_all_keys),
     };
     return cmocka_run_group_tests_name("watch/interest", tests, NULL, NULL);
 }

@@ -522,6 +522,175 @@ static void test_the_sweep_of_a_stream_that_was_full_passes_the_turn_too(void **
     expect_the_last_one_live_within_a_few_turns();
 }
 
+static void test_a_lane_reads_its_share_in_each_step_into_a_buffer_for_all(void **state)
+{
+    watch(names[1], "l", 0, true);
+    watch("k", "l", 0, false);
+    (void)erase_all();
+    while (r.shard->lanes.count == 0)
+        assert_int_equal(short_step(), 1);
+    const struct watch_group *lane = watchers[0].w.group;
+    for (size_t i = 1; i <= 3; i++) {
+        assert_int_equal(reads, i * WATCH_STEP_PREV_ROWS);
+        assert_int_equal(short_step(), 1);
+    }
+    assert_int_equal(lane->pairing.all_bytes, (KEYS - 1) * lane->batch->events[0].len);
+    assert_int_equal(lane->with_prev.bytes->len, lane->with_prev.used / lane->with_prev.count +
+                                                     2 * (KEYS - 2) * lane->batch->events[0].len);
+}
+
+static void test_a_step_ends_at_the_bytes_of_its_previous_values(void **state)
+{
+    static char value[WATCH_STEP_BYTES / 2];
+    memset(value, 'v', sizeof value - 1);
+    for (unsigned i = 0; i < 3; i++)
+        (void)kit_put(&r.k, names[i], value);
+    watch("k", names[3], 0, true);
+    (void)erase_all();
+    step_to_a_pause();
+    assert_int_equal(r.shard->live.with_prev.count, 2);
+}
+
+/* Deletes keys in a revision of their own. */
+static void erase(unsigned first, unsigned end)
+{
+    mvcc_entry_begin(r.k.m);
+    assert_int_equal(kit_erase(&r.k, S(names[first]), S(names[end])), end - first);
+    kit_seal(&r.k);
+}
+
+/* Expects the rows with these key numbers, and their beginning where there is less room. */
+static void expect_listed(const unsigned *want, size_t count)
+{
+    struct mvcc_row rows[KEYS];
+    watch_shard_allow_prev(r.shard, WATCH_READER_LIVE, 0);
+    finish();
+    for (size_t room = 0; room <= count + 1; room++) {
+        const size_t listed = watch_shard_prev_rows(r.shard, WATCH_READER_LIVE, rows, room);
+        assert_int_equal(listed, room < count ? room : count);
+        for (size_t i = 0; i < listed; i++)
+            assert_int_equal(rows[i].sub, want[i]);
+    }
+    watch_shard_allow_prev(r.shard, WATCH_READER_LIVE, WATCH_PREV_ANY);
+    finish();
+}
+
+static void test_the_list_has_the_rows_of_each_response_and_of_later_revisions(void **state)
+{
+    static const unsigned want[] = {0, 1, 0, 1, 2, 1, 2, 5, 10, 14};
+    watch(names[4], NULL, 0, true);
+    watch(names[13], NULL, 0, true);
+    watchers[0].w.no_delete = watchers[1].w.no_delete = true;
+    watch(names[0], names[2], 0, true);
+    watch(names[0], names[2], 0, true);
+    watch(names[0], names[3], 0, true);
+    watch(names[1], names[3], 0, true);
+    watch(names[3], NULL, 0, false);
+    watch(names[5], NULL, 0, true);
+    watch(names[10], NULL, 4, true);
+    watch(names[11], NULL, 6, true);
+    watch(names[12], NULL, 0, false);
+    watch(names[14], NULL, 0, true);
+    erase(0, 6);
+    for (unsigned i = 10; i <= 14; i++) {
+        erase(i, i + 1);
+        rig_publish(&r, NULL, true);
+    }
+    expect_listed(want, sizeof want / sizeof *want);
+}
+
+static void test_the_list_looks_at_a_limited_number_of_events_and_watchers(void **state)
+{
+    watch("k", "l", 0, true);
+    watch("k", "l", 0, false);
+    for (unsigned first = 0; first <= 2; first += 2) {
+        const unsigned want[] = {first, first + 1};
+        const int64_t from = mvcc_revision(r.k.m) + 1;
+        erase(first, first + 1);
+        mvcc_entry_begin(r.k.m);
+        for (unsigned i = 0; i < 1020 + first / 2; i++)
+            (void)kit_write(&r.k, "other", "v");
+        kit_seal(&r.k);
+        erase(first + 1, first + 2);
+        r.told = from + 2;
+        watch_shard_publish(r.shard, r.told,
+                            watch_batch_read(r.k.m, &r.k.alloc, from, r.told, SIZE_MAX));
+        expect_listed(want, first == 0 ? 2 : 1);
+    }
+}
+
+static void test_a_watcher_is_heavy_with_more_values_than_a_step_reads(void **state)
+{
+    const int64_t rev = erase_all();
+    watch(names[0], names[WATCH_STEP_PREV_ROWS], rev, true);
+    watch(names[1], names[WATCH_STEP_PREV_ROWS + 2], rev, true);
+    while (r.responses == 0)
+        assert_int_equal(short_step(), 1);
+    assert_false(watchers[0].w.heavy);
+    assert_true(watchers[1].w.heavy);
+    assert_int_equal(watchers[1].w.place, WATCH_PENDING);
+    finish();
+    assert_false(watchers[1].w.heavy);
+}
+
+static bool has_waited_for_the_third(void *arg)
+{
+    return reads == 3;
+}
+
+static void test_a_lane_begins_with_the_rows_that_are_known_to_be_cached(void **state)
+{
+    r.shard->opts.has_waited = has_waited_for_the_third;
+    watch("k", names[20], 0, true);
+    (void)erase_all();
+    step_to_a_pause();
+    assert_int_equal(reads, 2 * 3);
+    assert_true(watch_shard_wants_prev(r.shard, WATCH_READER_LANE));
+}
+
+static void test_the_common_lane_takes_all_watchers_of_a_revision_at_once(void **state)
+{
+    r.shard->opts.has_waited = store_was_read;
+    allow_lanes(0);
+    for (unsigned i = 0; i < WATCH_LIVE_LANES + 3; i++)
+        watch(names[i], NULL, 0, true);
+    watch("other", NULL, 0, false);
+    erase(0, WATCH_LIVE_LANES);
+    erase(WATCH_LIVE_LANES, WATCH_LIVE_LANES + 3);
+    rig_publish(&r, NULL, true);
+    finish();
+    assert_int_equal(reads, WATCH_LIVE_LANES + 1);
+    assert_int_equal(r.shard->lanes.at[WATCH_LIVE_LANES - 1]->count, 1 + 3);
+    allow_lanes(WATCH_PREV_ANY);
+    r.shard->live.pairing.watcher = &watchers[0].w; /* more may come from this revision */
+    for (size_t i = 0; i < WATCH_LIVE_LANES; i++)
+        assert_int_equal(watch__lane_ready(r.shard, i) == NULL, i == WATCH_LIVE_LANES - 1);
+    r.shard->live.pairing.watcher = NULL;
+    expect_events_once_cached(WATCH_LIVE_LANES + 3);
+}
+
+static void test_watchers_that_have_waited_for_a_lane_come_first(void **state)
+{
+    enum { LANES = WATCH_LANES - WATCH_LIVE_LANES };
+    const int64_t first = erase_uncached_keys();
+    for (unsigned i = 0; i <= LANES; i++) {
+        watch(names[i], NULL, first, true);
+        if (i == LANES) watch(names[i], NULL, first, true);
+        watchers[LANES + 1].w.no_delete = true;
+        finish();
+    }
+    assert_true(watch_is_current(&watchers[LANES + 1].w));
+    assert_int_equal(r.shard->prev.allowed[WATCH_READER_SWEEPS], WATCH_PREV_ANY);
+    (void)put_another();
+    finish(); /* the live group leaves the lanes' slices behind */
+    watch_shard_allow_prev(r.shard, WATCH_READER_LANE + WATCH_LIVE_LANES, WATCH_PREV_ANY);
+    while (r.shard->lanes.count == LANES)
+        assert_true(watch__lane_step(r.shard));
+    assert_ptr_equal(r.shard->pending.next, &watchers[LANES].w.link);
+    assert_ptr_equal(r.shard->pending.prev, &watchers[0].w.link);
+    expect_events_once_cached(LANES + 1);
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, fill, clean)
 
 int main(void)
@@ -550,6 +719,14 @@ int main(void)
         CASE(test_a_watcher_without_prev_kv_does_not_wait_for_cached_values),
         CASE(test_a_light_watcher_with_prev_kv_does_not_wait_for_cached_values),
         CASE(test_the_sweep_of_a_stream_that_was_full_passes_the_turn_too),
+        CASE(test_a_lane_reads_its_share_in_each_step_into_a_buffer_for_all),
+        CASE(test_a_step_ends_at_the_bytes_of_its_previous_values),
+        CASE(test_the_list_has_the_rows_of_each_response_and_of_later_revisions),
+        CASE(test_the_list_looks_at_a_limited_number_of_events_and_watchers),
+        CASE(test_a_watcher_is_heavy_with_more_values_than_a_step_reads),
+        CASE(test_a_lane_begins_with_the_rows_that_are_known_to_be_cached),
+        CASE(test_the_common_lane_takes_all_watchers_of_a_revision_at_once),
+        CASE(test_watchers_that_have_waited_for_a_lane_come_first),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
 }

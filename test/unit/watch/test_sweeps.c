@@ -2,7 +2,6 @@
 #include "rig.h"
 
 #include "watch/watch_int.h"
-#include "watch/watch_pause.h"
 
 enum { STREAMS = 8, WATCHERS = WATCH_STEP_WATCHERS + 10, APART = WATCH_SWEEP_AHEAD_MAX + 1 };
 
@@ -18,6 +17,7 @@ static int begin(void **state)
     test_heap_init(&heap);
     assert_int_equal(rig_init(&r, &heap.alloc), 0);
     s = r.shard;
+    assert_int_equal(watch_shard_position(s), 1);
     for (size_t i = 0; i < STREAMS; i++)
         watch_stream_open(&streams[i], s);
     return 0;
@@ -66,6 +66,11 @@ static void steps(size_t count)
 {
     for (size_t i = 0; i < count; i++)
         assert_int_equal(watch_shard_step(s), 1);
+}
+
+static bool has_waited(void *arg)
+{
+    return true;
 }
 
 /* --- placing --- */
@@ -120,11 +125,10 @@ static void a_watcher_joins_no_sweep_that_has_left_out_its_events(void **state)
     assert_non_null(g->batch);
 }
 
-static void place_apart(struct watch_group **g)
+static void place_apart(struct watch_group **g, size_t hindmost)
 {
-    static const int64_t order[WATCH_SWEEPS_MAX] = {3, 2, 4, 5};
     for (size_t i = 0; i < WATCH_SWEEPS_MAX; i++) {
-        g[i] = place(order[i] * APART);
+        g[i] = place((2 + (int64_t)((i + WATCH_SWEEPS_MAX - hindmost) % WATCH_SWEEPS_MAX)) * APART);
         assert_int_equal(g[i]->count, 1);
         g[i]->begun = true;
     }
@@ -133,7 +137,7 @@ static void place_apart(struct watch_group **g)
 static void without_a_free_sweep_a_watcher_waits_for_the_end_of_one(void **state)
 {
     struct watch_group *g[WATCH_SWEEPS_MAX];
-    place_apart(g);
+    place_apart(g, 0);
     g[2]->begun = false;
     assert_ptr_equal(place(9 * APART), g[2]);
     g[2]->begun = true;
@@ -149,16 +153,19 @@ static void without_a_free_sweep_a_watcher_waits_for_the_end_of_one(void **state
 static void without_a_free_sweep_a_stream_takes_its_hindmost_one_back(void **state)
 {
     struct watch_group *g[WATCH_SWEEPS_MAX];
-    streams[0].crowded = true;
-    place_apart(g);
-    assert_ptr_equal(place(9 * APART), g[3]);
-    g[1]->pos += 5;
-    assert_ptr_equal(place(2), g[1]);
-    assert_int_equal(g[1]->pos, 2);
-    assert_false(g[1]->begun);
-    assert_int_equal(watchers[1].w.next, 2 * APART + 5);
-    assert_true(watch__may_sleep(g[1]));
-    assert_int_equal(s->shared[0].count, 0);
+    for (size_t i = 0; i < WATCH_SWEEPS_MAX; i++) {
+        restart();
+        streams[0].crowded = true;
+        place_apart(g, i);
+        assert_ptr_equal(place(9 * APART), g[(i + WATCH_SWEEPS_MAX - 1) % WATCH_SWEEPS_MAX]);
+        g[i]->pos += 5;
+        assert_ptr_equal(place(2), g[i]);
+        assert_int_equal(g[i]->pos, 2);
+        assert_false(g[i]->begun);
+        assert_int_equal(watchers[i].w.next, 2 * APART + 5);
+        assert_true(watch__may_sleep(g[i]));
+        assert_false(watch__may_sleep(&(struct watch_group){.stream = &streams[0]}));
+    }
 }
 
 static void the_sweeps_of_a_stream_wake_in_turns(void **state)
@@ -174,6 +181,49 @@ static void the_sweeps_of_a_stream_wake_in_turns(void **state)
         assert_ptr_equal(odd ? s->sweeps.prev : at, &g[2]->link);
         assert_ptr_equal(odd ? at : at->next, &g[!odd]->link);
     }
+}
+
+static void a_stream_with_a_sweep_of_its_own_keeps_to_those(void **state)
+{
+    struct watch_group *first = place(2);
+    watch__sleep(s, first);
+    struct watch_group *second = place(2 * APART);
+    assert_true(second->own);
+    watch_stream_wake(&streams[0]);
+    watch__sleep(s, second);
+    watch_stream_wake(&streams[0]);
+    assert_false(first->asleep || second->asleep);
+}
+
+static void a_watcher_that_finds_no_memory_waits_and_lets_the_sweeps_run(void **state)
+{
+    const struct watch_group *g = place(2);
+    struct watch_watcher *w = watch(0, "a", "z", 2);
+    w->prev_kv = true;
+    heap.fail_at = heap.allocation_count + 1;
+    assert_int_equal(watch_shard_step(s), E_NOMEM);
+    assert_null(w->group);
+    assert_true(g->begun);
+}
+
+static void a_lane_places_a_limited_number_of_watchers_again(void **state)
+{
+    put("a", 2, false);
+    r.quiet = true;
+    s->opts.has_waited = has_waited;
+    for (size_t i = 0; i < WATCHERS; i++)
+        watch(0, "a", "z", 2)->prev_kv = true;
+    while (s->lanes.count == 0)
+        steps(1);
+    s->opts.has_waited = NULL;
+    put("a", 1, false);
+    s->live.pos++;
+    const struct watch_group *lane = watchers[0].w.group;
+    while (lane->count == WATCHERS)
+        assert_true(watch__lane_step(s));
+    assert_int_equal(lane->count, WATCHERS - WATCH_STEP_WATCHERS);
+    const struct watch_watcher *w = LIST_OBJECT(s->pending.next, struct watch_watcher, link);
+    assert_int_equal(w->place, WATCH_PENDING);
 }
 
 static void a_step_moves_a_limited_number_of_watchers(void **state)
@@ -356,6 +406,58 @@ static void a_step_of_a_sweep_is_bounded_by_watchers(void **state)
     assert_int_equal(r.events, WATCH_SWEEP_HITS);
 }
 
+static void a_slice_is_kept_for_other_streams_until_nobody_is_behind(void **state)
+{
+    (void)watch(0, "quiet", "r", 0);
+    put("a", 3, false);
+    r.quiet = true;
+    struct watch_group *g = place_as(1, 2, false);
+    struct watch_group *other = place_as(2, 2, true);
+    for (size_t i = 0; i < 3; i++) { /* live; the last slice; an earlier one */
+        struct watch_group *reader = i == 0 ? &s->live : g;
+        assert_int_equal(watch__advance(s, reader, 3), 1);
+        assert_int_equal(watch__advance(s, reader, i == 1 ? 3 : 4), 1);
+        assert_int_equal(s->kept_bytes > 0, i == 2);
+        watch__group_drop_slice(reader);
+    }
+    assert_int_equal(watch__advance(s, other, 4), 1);
+    assert_true(other->begun && other->batch != NULL);
+    while (watch_shard_behind(s) > 0) {
+        assert_true(s->kept_bytes > 0);
+        (void)watch_shard_step(s);
+    }
+    assert_int_equal(s->kept_bytes, 0);
+}
+
+static void a_large_slice_is_several_responses_with_headers_of_their_own(void **state)
+{
+    static char value[WATCH_SLICE_BYTES / 2];
+    memset(value, 'v', sizeof value - 1);
+    for (const char *key = "a\0b\0c\0d\0zz\0e\0f\0zz\0"; *key != '\0'; key += strlen(key) + 1)
+        (void)kit_put(&r.k, key, key[0] <= 'd' ? value : "");
+    watch(0, "quiet", NULL, 0)->fragment = true;
+    watch(0, "a", "z", 2)->fragment = true;
+    (void)watch(0, "a", "zz", 2);
+    rig_expect(&r, "2:r9 a b c d e f; 3:r3 a b; 3:r5 c d; 3:r9 e f; ");
+    struct watch_watcher *w = watch(0, "a", "d", 2);
+    w->fragment = w->prev_kv = true; /* which does not make its responses larger */
+    rig_expect(&r, "4:r3 a b; 4:r9 c; ");
+}
+
+static void no_header_is_ahead_of_the_live_group(void **state)
+{
+    (void)watch(0, "quiet", NULL, 0);
+    put("a", 1, false);
+    put("b", 3, false);
+    watch__ring_put(s, watch_batch_read(r.k.m, &heap.alloc, 2, 5, SIZE_MAX));
+    s->live.pos = 4;
+    struct watch_watcher *w = watch(0, "a", "b", 2);
+    watch__place_pending(s);
+    assert_int_equal(watch__advance(s, w->group, 5), 1);
+    assert_int_equal(watch__advance(s, w->group, 5), 0);
+    assert_string_equal(r.said, "2:r3 a; ");
+}
+
 /* --- turns --- */
 
 static void sweeps_take_turns_slice_by_slice(void **state)
@@ -371,6 +473,74 @@ static void sweeps_take_turns_slice_by_slice(void **state)
     steps(1);
     assert_string_equal(r.said, "1:r2 a; ");
     rig_expect(&r, "1:r2 a; 2:r3 a a<v; 1:r3 a; ");
+}
+
+static const struct watch_watcher *first_in_turn(void)
+{
+    const struct watch_group *g = LIST_OBJECT(s->sweeps.next, struct watch_group, link);
+    return LIST_OBJECT(g->watchers.next, struct watch_watcher, link);
+}
+
+static void a_sweep_passes_the_turn_after_each_portion(void **state)
+{
+    put("a", WATCH_RESPONSE_REVISIONS + 1, false);
+    r.quiet = true;
+    const struct watch_watcher *first = watch(0, "a", "z", 2);
+    watch(0, "a", "z", 2)->prev_kv = true;
+    do {
+        steps(1);
+        assert_int_equal(first_in_turn() == first, r.responses == 0);
+    } while (r.responses == 0);
+}
+
+/* Adds a watcher that gets a sweep of its own kind. */
+static const struct watch_watcher *watch_as(size_t stream, bool own, bool prev_kv)
+{
+    struct watch_watcher *w = watch(stream, "a", "z", 3);
+    streams[stream].crowded = own;
+    w->prev_kv = w->heavy = prev_kv;
+    return w;
+}
+
+static void expect_turn_to_pass(const struct watch_watcher *from, size_t turns,
+                                const struct watch_watcher *to)
+{
+    while (first_in_turn() != from)
+        steps(1);
+    while (first_in_turn() == from)
+        steps(1);
+    assert_int_equal(from->group->prev_rows, turns * WATCH_TURN_PREV_STEPS);
+    assert_ptr_equal(first_in_turn(), to);
+}
+
+static void a_sweep_shares_the_turn_while_it_reads_previous_values(void **state)
+{
+    for (size_t own = 0; own < 2; own++) {
+        restart();
+        put("a", 100, false);
+        s->opts.prev_rows_max = 1;
+        const struct watch_watcher *w[] = {watch_as(0, own, true), watch_as(1, true, true),
+                                           watch_as(2, true, false), watch_as(3, false, own)};
+        steps(1);
+        expect_turn_to_pass(w[0], 1, w[own ? 2 : 1]);
+        if (own) expect_turn_to_pass(w[0], 2, w[3]);
+    }
+}
+
+static void a_sweep_keeps_the_turn_while_its_rows_are_fetched_and_read(void **state)
+{
+    put("a", 100, false);
+    s->opts.prev_rows_max = 1;
+    const struct watch_watcher *w = watch_as(0, false, true);
+    (void)watch_as(1, false, false);
+    steps(3);
+    watch_shard_allow_prev(s, WATCH_READER_SWEEPS, 0);
+    assert_int_equal(watch_shard_step(s), 0);
+    watch_shard_allow_prev(s, WATCH_READER_SWEEPS, 50);
+    for (size_t i = 0; i < 2 * WATCH_TURN_PREV_STEPS; i++) {
+        steps(1);
+        assert_ptr_equal(first_in_turn(), w);
+    }
 }
 
 static void a_new_sweep_waits_for_a_live_group_that_is_near(void **state)
@@ -460,6 +630,13 @@ static void only_a_stream_with_several_parked_watchers_gets_sweeps_of_its_own(vo
     steps(1);
     assert_false(watchers[0].w.group->own);
     assert_true(watchers[1].w.group->own);
+    watch_remove(&watchers[--watcher_count].w);
+    assert_true(streams[1].crowded);
+    r.room = 2;
+    watch_stream_wake(&streams[0]);
+    watch_stream_wake(&streams[1]);
+    rig_rest(&r);
+    assert_false(streams[1].crowded);
 }
 
 static void a_sweep_of_quiet_keys_goes_on_while_its_stream_is_full(void **state)
@@ -527,6 +704,51 @@ static void what_the_sink_refuses_comes_again(void **state)
     watch_cancel_as_compacted(ahead);
     watch_stream_progress(&streams[0]);
     rig_expect(&r, "progress 2; ");
+}
+
+static void a_progress_request_ends_with_its_answer_or_its_last_watcher(void **state)
+{
+    (void)watch(0, "a", NULL, 0);
+    watch_stream_progress(&streams[0]);
+    rig_expect(&r, "progress 1; ");
+    assert_true(list_empty(&s->asking));
+    watch_stream_progress(&streams[0]);
+    remove_all();
+    assert_true(list_empty(&s->asking));
+    (void)watch(0, "a", NULL, 0);
+    watch_stream_progress(&streams[0]);
+    rig_expect(&r, "progress 1; ");
+}
+
+static void adding_reserves_all_that_a_watcher_needs_later(void **state)
+{
+    int64_t current = 0;
+    put("a", 1, false);
+    for (; watcher_count < 40; watcher_count++) {
+        struct rig_watcher *w = &watchers[watcher_count];
+        *w = rig_watcher(0, "a", "z", watcher_count % 2 ? 2 : 100);
+        for (size_t n = 1, rc = 1; rc != 0; n++) {
+            const size_t failures = heap.failure_count;
+            heap.fail_at = heap.allocation_count + n;
+            rc = watch_add(&w->w, &streams[0], &current) != 0;
+            assert_int_equal(rc, heap.failure_count - failures);
+        }
+        heap.fail_at = heap.allocation_count + 1;
+        assert_int_equal(watch__index_reserve(&s->live.index, watch_shard_behind(s)), 0);
+    }
+}
+
+static void the_pin_keeps_the_previous_values_of_the_next_revision(void **state)
+{
+    for (size_t puts_after = 0; puts_after < 2; puts_after++) {
+        restart();
+        put("a", 2, false);
+        (void)watch(0, "a", NULL, 0);
+        put("a", puts_after, false);
+        assert_int_equal(kit_compact(&r.k, r.told), 0);
+        kit_commit(&r.k);
+        assert_int_equal(kit_work(&r.k), puts_after == 0);
+    }
 }
 
 static void progress_waits_for_each_start_in_the_future(void **state)
@@ -600,6 +822,18 @@ int main(void)
         CASE(progress_waits_for_each_start_in_the_future),
         CASE(only_a_lasting_error_of_the_store_ends_a_watcher),
         CASE(a_compaction_overtakes_only_those_who_want_what_it_removed),
+        CASE(a_stream_with_a_sweep_of_its_own_keeps_to_those),
+        CASE(a_watcher_that_finds_no_memory_waits_and_lets_the_sweeps_run),
+        CASE(a_lane_places_a_limited_number_of_watchers_again),
+        CASE(a_slice_is_kept_for_other_streams_until_nobody_is_behind),
+        CASE(a_large_slice_is_several_responses_with_headers_of_their_own),
+        CASE(no_header_is_ahead_of_the_live_group),
+        CASE(a_sweep_passes_the_turn_after_each_portion),
+        CASE(a_sweep_shares_the_turn_while_it_reads_previous_values),
+        CASE(a_sweep_keeps_the_turn_while_its_rows_are_fetched_and_read),
+        CASE(a_progress_request_ends_with_its_answer_or_its_last_watcher),
+        CASE(adding_reserves_all_that_a_watcher_needs_later),
+        CASE(the_pin_keeps_the_previous_values_of_the_next_revision),
     };
     return cmocka_run_group_tests_name("watch sweeps", tests, NULL, NULL);
 }
