@@ -76,6 +76,7 @@ static const struct step LATER[] = {
     {"root", GRANT, {"r"}, E_PERMISSION_NOT_GIVEN},
     {"root", REVOKE, {"r", "a", "c"}, 0},
     {"root", REVOKE, {"r", "a", "c"}, E_PERMISSION_NOT_GRANTED},
+    {"root", PASSWORD, {"u", "other", "*"}, E_NO_PASSWORD_USER},
     {"root", PASSWORD, {"u", "other"}, 0},
     {"root", REVOKE_ROLE, {"u", "r"}, 0},
     {"u", ROLE_GET, {"r"}, E_PERMISSION_DENIED},
@@ -337,7 +338,61 @@ static void test_a_denial_of_an_old_entry_is_logged(void **state)
     put(&w, "a", "denied");
     assert_non_null(
         strstr(said.text, "warn: denied an entry that an older etcd may have permitted index=13 "));
+    assert_null(strstr(said.text, "index=12"));
     assert_null(strstr(said.text, "index=15"));
+    end();
+}
+
+static void test_a_lease_needs_the_rights_of_its_keys_but_not_for_root(void **state)
+{
+    begin_with_auth();
+    grant_leases();
+    assert_int_equal(lease_attach(w.leases, 2, bytes_str("zz")), 0);
+    struct auth_caller who = {bytes_str("u"), auth_revision(apply_auth(w.apply))};
+    struct apply_permit p = {apply_auth(w.apply), &who, NULL};
+    assert_int_equal(apply_permit_lease(&p, 2, AUTH_WRITE), 0); /* its keys are not known */
+    p.leases = w.leases;
+    assert_int_equal(apply_permit_lease(&p, 2, AUTH_WRITE), E_PERMISSION_DENIED);
+    const struct auth_perm onwards = {AUTH_WRITE, bytes_str("z"), bytes_of("", 1)};
+    const struct auth_change grant = {AUTH_ROLE_GRANT, .role = bytes_str("r"), .perm = &onwards};
+    struct auth *wider = NULL;
+    assert_int_equal(auth_change(apply_auth(w.apply), &grant, &wider), 0);
+    p.auth = wider;
+    assert_int_equal(apply_permit_lease(&p, 2, AUTH_WRITE), E_AUTH_OLD_REVISION);
+    who.user = AUTH_ROOT;
+    assert_int_equal(apply_permit_lease(&p, 2, AUTH_WRITE), 0);
+    who = (struct auth_caller){bytes_str("u"), auth_revision(wider)};
+    assert_int_equal(apply_permit_lease(&p, 2, AUTH_WRITE), 0);
+    auth_unref(wider);
+    end();
+}
+
+static void test_rights_are_checked_at_any_depth(void **state)
+{
+    begin_with_auth();
+    request_op *op = op_put(&w.a, put_of(&w.a, "a", ""));
+    for (int depth = 0; depth < 20; depth++) {
+        txn_request *t = txn_new(&w.a);
+        txn_success(&w.a, t, op_new(&w.a));
+        txn_failure(&w.a, t, op);
+        op = op_txn(&w.a, t);
+    }
+    w.user = (char[]){"u"};
+    assert_int_equal(feed_txn(&w, op->request_txn), APPLY_DONE);
+    assert_int_equal(w.out.error, E_PERMISSION_DENIED);
+    end();
+}
+
+static void test_a_restart_publishes_the_users_of_its_snapshot(void **state)
+{
+    struct apply_start start = {.consistent_index = 99};
+    begin_with_auth();
+    start.members = apply_members(w.apply);
+    start.alarms = apply_alarms(w.apply);
+    assert_int_equal(auth_new(&w.heap.alloc, &start.auth), 0);
+    assert_int_equal(apply_restart(w.apply, &start), 0);
+    assert_int_equal(auth_live_stamp(w.auth_live), auth_stamp(start.auth));
+    auth_unref(start.auth);
     end();
 }
 
@@ -350,6 +405,9 @@ int main(void)
         cmocka_unit_test(test_deleting_a_name_that_bbolt_cannot_store_forces_a_snapshot),
         cmocka_unit_test(test_a_request_needs_the_rights_of_all_its_parts),
         cmocka_unit_test(test_a_denial_of_an_old_entry_is_logged),
+        cmocka_unit_test(test_a_lease_needs_the_rights_of_its_keys_but_not_for_root),
+        cmocka_unit_test(test_rights_are_checked_at_any_depth),
+        cmocka_unit_test(test_a_restart_publishes_the_users_of_its_snapshot),
     };
     return cmocka_run_group_tests_name("apply: auth", tests, NULL, NULL);
 }

@@ -299,7 +299,7 @@ static void check_with_failures(struct test_heap *h, void *arg)
 {
     const txn_request *t = arg;
     int rc = apply_check_txn(t, OPS_MAX, &h->alloc);
-    assert_true(rc == 0 || rc == E_NOMEM);
+    assert_int_equal(rc, h->failure_count > 0 ? E_NOMEM : 0);
 }
 
 static void test_overlap_without_memory(void **state)
@@ -309,6 +309,14 @@ static void test_overlap_without_memory(void **state)
     txn_request *t =
         nest(&b, op_put(&b.a, put_of(&b.a, "a", "")), op_delete(&b.a, delete_of(&b.a, "a", "z")));
     assert_true(test_heap_every_failure(check_with_failures, t) > 1);
+    /* As the txn grows, each stack and each array in turn needs a block of its own. */
+    request_op *op = t->success[0];
+    for (int depth = 0; depth < 20; depth++) {
+        op = op_txn(&b.a, nest(&b, op, depth < 9 ? op : NULL));
+        t = nest(&b, op_put(&b.a, put_of(&b.a, "b", "")), NULL);
+        txn_success(&b.a, t, op);
+        if (depth < 9 || depth == 19) test_heap_every_failure(check_with_failures, t);
+    }
     bench_close(&b);
 }
 

@@ -31,6 +31,7 @@ static void test_attributes(void **state)
     struct world w;
     world_open(&w);
     assert_int_equal(set_attributes(&w, SELF), APPLY_DONE);
+    assert_int_equal(w.out.result->op_count, 1);
     assert_span(membership_find(apply_members(w.apply), SELF)->name, "n1");
     world_commit(&w);
     assert_span(store_value(&w.store, TABLE_MEMBERS, "a1"),
@@ -54,6 +55,7 @@ static void test_downgrade_info(void **state)
     q.ver = target;
     r.downgrade_info_set = &q;
     assert_int_equal(feed(&w, &r), APPLY_DONE);
+    assert_int_equal(w.out.result->op_count, 1);
     assert_true(membership_downgrade(apply_members(w.apply)).enabled);
     q.enabled = 0;
     assert_int_equal(feed(&w, &r), APPLY_DONE);
@@ -103,7 +105,10 @@ static void test_a_member_is_added_and_removed(void **state)
     world_commit(&w);
     assert_null(store_value(&w.store, TABLE_MEMBERS, "b2").data);
     assert_span(store_value(&w.store, TABLE_MEMBERS_REMOVED, "b2"), "removed");
+    w.conf.voters.count = 0;
     assert_int_equal(conf(&w, PB_REMOVE_NODE, SELF, ""), APPLY_DONE);
+    world_commit(&w);
+    assert_span(store_value(&w.store, TABLE_META, "confState"), "{\"auto_leave\":false}");
     assert_true(w.out.removed_self);
     assert_int_equal(w.out.peer_action, APPLY_PEER_NONE);
     world_close(&w);
@@ -229,6 +234,7 @@ static void test_fatal_entries(void **state)
     fatal(bytes_of("\x12\x00\x08\x01", 4), PB_ENTRY_NORMAL, "v2 API");
     fatal(bytes_of("\x08\x01", 2), PB_ENTRY_CONF_CHANGE_V2, "type 2 is unknown");
     fatal(bytes_of("\x08\x01", 2), 7, "type 7 is unknown");
+    fatal(bytes_str("\x08\x01\xa2\x51\3\n\1x"), PB_ENTRY_NORMAL, "cluster version to \"x\"");
     fatal(bytes_of("\x08", 1), PB_ENTRY_CONF_CHANGE, "does not parse");
 }
 
@@ -320,6 +326,20 @@ static void test_after_a_restart_a_fatal_entry_has_its_own_message(void **state)
     world_close(&w);
 }
 
+static void test_attributes_have_any_number_of_urls(void **state)
+{
+    struct world w;
+    world_open(&w);
+    assert_int_equal(feed_bytes(&w, bytes_str("\x08\1\xaa\x51\x0b\x08\xa1\1\x12\6\x12\1x\x12\1y")),
+                     APPLY_DONE);
+    const struct member *m = membership_find(apply_members(w.apply), SELF);
+    assert_int_equal(m->client_url_count, 2);
+    assert_span(m->client_urls[1], "y");
+    assert_int_equal(feed_bytes(&w, bytes_str("\x08\1\xaa\x51\3\x08\xa1\1")), APPLY_DONE);
+    assert_int_equal(membership_find(apply_members(w.apply), SELF)->client_url_count, 0);
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -336,6 +356,7 @@ int main(void)
         cmocka_unit_test(test_the_end_of_a_bad_peer_url_forces_a_snapshot),
         cmocka_unit_test(test_a_replayed_change_names_only_peers_that_the_table_confirms),
         cmocka_unit_test(test_after_a_restart_a_fatal_entry_has_its_own_message),
+        cmocka_unit_test(test_attributes_have_any_number_of_urls),
     };
     return cmocka_run_group_tests_name("apply cluster", tests, NULL, NULL);
 }

@@ -166,6 +166,7 @@ static void test_names_may_hold_any_bytes(void **state)
         struct bytes role_add = entry_of(&w, 1200, field(&w, 1, names[i], BYTES_EMPTY));
         assert_int_equal(feed_bytes(&w, role_add), APPLY_DONE);
         assert_int_equal(w.out.result->error, 0);
+        assert_int_equal(w.out.force_snapshot, names[i].data[0] == 0xff);
         assert_non_null(auth_role_find(apply_auth(w.apply), names[i]));
     }
     world_commit(&w);
@@ -290,6 +291,14 @@ static void test_a_put_is_decoded_in_any_spelling(void **state)
     }
 }
 
+static void test_an_empty_header_names_no_request_and_no_caller(void **state)
+{
+    struct apply__request r = {.id = 7, .caller.revision = 7};
+    assert_int_equal(apply__request_decode(LITERAL(PUT "\xa2\x06\0"), NULL, &r, NULL), 0);
+    assert_int_equal(r.id, 0);
+    assert_int_equal(r.caller.revision, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -304,6 +313,7 @@ int main(void)
         cmocka_unit_test(test_v2_requests_of_old_logs),
         cmocka_unit_test(test_a_v2_put_is_the_clusters_only_at_its_two_paths),
         cmocka_unit_test(test_a_put_is_decoded_in_any_spelling),
+        cmocka_unit_test(test_an_empty_header_names_no_request_and_no_caller),
     };
     return cmocka_run_group_tests_name("apply committed", tests, NULL, NULL);
 }

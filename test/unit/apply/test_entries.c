@@ -347,6 +347,8 @@ static void test_alarms(void **state)
 {
     struct world w;
     world_open(&w);
+    alarm(&w, GET, 0, ALARM_NONE);
+    assert_int_equal(w.out.result->alarm_count, 0);
     alarm(&w, ACTIVATE, 5, ALARM_NONE);
     assert_int_equal(w.out.result->alarm_count, 0);
     alarm(&w, DEACTIVATE, 5, ALARM_NOSPACE);
@@ -475,6 +477,7 @@ static void test_an_empty_entry(void **state)
     w.term = 9;
     assert_int_equal(feed_bytes(&w, BYTES_EMPTY), APPLY_DONE);
     assert_true(w.out.empty);
+    assert_int_equal(w.out.request_id, 0);
     assert_null(w.out.result);
     assert_int_equal(mvcc_applied_index(w.m), 1);
     assert_int_equal(mvcc_applied_term(w.m), 9);
@@ -645,6 +648,46 @@ static void test_every_request_has_its_kind(void **state)
     assert_string_equal(apply_kind_name(apply_kind_count() - 1), "auth_role_list");
 }
 
+static void test_an_entry_neither_copies_its_values_nor_keeps_its_memory(void **state)
+{
+    static char value[100000];
+    struct world w;
+    world_open(&w);
+    memset(value, 'v', sizeof value - 1);
+    txn_request *t = txn_new(&w.a);
+    txn_failure(&w.a, t, op_put(&w.a, put_of(&w.a, "k", value)));
+    REQUEST(r);
+    r.txn = t;
+    const struct bytes data = pack_request(&w, &r);
+    for (int i = 0; i < 200; i++) {
+        apply_result_free(w.out.result);
+        apply_begin(w.apply, &(struct apply_entry){++w.index, 1, PB_ENTRY_NORMAL, data});
+        assert_int_equal(apply_step(w.apply, 0, &(uint32_t){1}, &w.out), APPLY_MORE);
+        assert_in_range(w.heap.live_bytes, 0, sizeof value / 2);
+        assert_int_equal(world_finish(&w), APPLY_DONE);
+    }
+    world_close(&w);
+}
+
+/* A restored store can have such a key. */
+static void test_a_kept_lease_that_is_gone_keeps_its_number(void **state)
+{
+    struct world w;
+    world_open(&w);
+    grant(&w, 7, 60);
+    put_leased(&w, "k", 7);
+    lease_detach(w.leases, bytes_str("k"));
+    lease_remove(w.leases, 7);
+    Etcdserverpb__PutRequest *p = put_of(&w.a, "k", "w");
+    p->ignore_lease = p->prev_kv = true;
+    for (int turn = 0; turn < 2; turn++) {
+        assert_int_equal(feed_put(&w, p), APPLY_DONE);
+        assert_true(w.out.force_snapshot);
+        assert_int_equal(row_of(w.out.result, 0, 0).lease, 7);
+    }
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -672,6 +715,8 @@ int main(void)
         cmocka_unit_test(test_both_ways_to_decode_a_put_agree),
         cmocka_unit_test(test_the_quota_counts_the_store_and_the_runs),
         cmocka_unit_test(test_every_request_has_its_kind),
+        cmocka_unit_test(test_an_entry_neither_copies_its_values_nor_keeps_its_memory),
+        cmocka_unit_test(test_a_kept_lease_that_is_gone_keeps_its_number),
     };
     return cmocka_run_group_tests_name("apply: entries", tests, NULL, NULL);
 }

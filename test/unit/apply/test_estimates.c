@@ -304,6 +304,10 @@ static void test_a_suspended_result_names_its_oldest_revision(void **state)
     assert_int_equal(apply_result_suspend(w.out.result), 3);
     for (size_t i = 1; i < w.out.result->op_count; i++)
         assert_true(w.out.result->ops[i].view->suspended);
+    REQUEST(alone);
+    alone.range = t->success[1]->request_range;
+    assert_int_equal(feed(&w, &alone), APPLY_DONE);
+    assert_int_equal(apply_result_suspend(w.out.result), 4);
 }
 
 static void test_no_walk_of_a_deep_transaction_keeps_memory(void **state)
@@ -360,18 +364,33 @@ static void test_no_deletion_costs_more_than_the_bound(void **state)
         apply_deletion_add(&all, 1, true);
     const uint64_t of_keys = 3 * (uint64_t)mvcc_index_bytes(w.m);
     assert_in_range(apply_deletion_bytes_max(w.m) - of_keys, all.bytes, 2 * all.bytes);
+    const uint64_t beside_key = (apply_deletion_bytes_max(w.m) - of_keys) / all.keys;
+    for (size_t len = 1; len < 9000; len++) {
+        struct apply_deletion_cost one = {0};
+        apply_deletion_add(&one, len, true);
+        assert_true(one.bytes <= beside_key + 3 * len);
+    }
 }
 
 /* Adds more keys than two steps through the index visit. */
 static int64_t put_many(void)
 {
     const int count = 2 * MVCC_SLICE_KEYS + 1;
+    mvcc_entry_begin(w.m);
     for (int i = 0; i < count; i++) {
-        char key[16];
-        (void)snprintf(key, sizeof key, "k%04d", i);
-        put(&w, key, "v");
+        const uint8_t key[] = {'k', (uint8_t)(i >> 8), (uint8_t)i};
+        assert_int_equal(mvcc_write_put(w.m, bytes_of(key, sizeof key), BYTES_EMPTY, 0, NULL), 0);
     }
+    mvcc_entry_seal(w.m, w.index + 1, w.term);
     return count;
+}
+
+static size_t reads_begun;
+
+static int count_read(void *arg, struct backend_read **out, struct errmsg *em)
+{
+    reads_begun++;
+    return store_read_begin(arg, out, em);
 }
 
 static void test_a_long_range_is_measured_and_probed_in_steps(void **state)
@@ -383,13 +402,75 @@ static void test_a_long_range_is_measured_and_probed_in_steps(void **state)
     assert_int_equal(cost.keys, 0);
     INSIST(measure(t, 3, &cost));
     assert_int_equal(cost.keys, count);
-    /* Each step but the last counts as 32 rows. */
+    /* Each step has its own read transaction, and all but the last count as 32 rows. */
+    world_commit(&w);
+    w.store.face.read_begin = count_read;
     struct apply_probe p = {w.m, &w.heap.alloc, true, .rows_left = 9999, .bytes_left = 99999};
     assert_int_equal(apply_probe(&p, &t->base), 0);
     assert_int_equal(9999 - p.rows_left, count + 2 * (int64_t)32);
+    assert_int_equal(reads_begun, 3);
     p.rows_left = MVCC_SLICE_KEYS + 32;
     assert_int_equal(apply_probe(&p, &t->base), E_AGAIN);
     assert_int_equal(p.rows_left, 0);
+    p.rows_left = MVCC_SLICE_KEYS + 32 + 1; /* which allows a second step */
+    assert_int_equal(apply_probe(&p, &t->base), E_AGAIN);
+    assert_int_equal(p.rows_left, -32);
+}
+
+/* Gives four bytes at a time, and notes their offset. */
+static int get_part(struct backend_read *r, struct bytes key, size_t offset,
+                    struct backend_part *part)
+{
+    struct bytes whole;
+    assert_int_equal(store_get(r, TABLE_KEY, key, &whole), 0);
+    assert_int_equal(backend_part_of(whole, offset, part), 0);
+    if (part->bytes.len > 4) part->bytes.len = 4;
+    rows_read[strlen(rows_read)] = (char)('0' + offset / 4);
+    return offset % 4 == 0 ? 0 : E_CORRUPT;
+}
+
+static void test_a_probe_decompresses_only_the_values_that_apply_will(void **state)
+{
+    const struct apply_probe p = {.responses = true, .rows_left = 99, .bytes_left = 999};
+    w.store.face.get_part = get_part;
+    assert_int_equal(probe(p, TXN(put_op("a", "", VALUE), op_new(&w.a), put_op("b", "", LEASE),
+                                  delete_op("c", "", true))),
+                     0);
+    assert_string_equal(rows_read, "0123bc");
+}
+
+/* The index has no length for a row that an entry in progress has replaced. */
+static void test_a_row_that_is_being_replaced_is_read_for_its_length(void **state)
+{
+    const txn_request *t = TXN(put_op("a", "", VALUE), put_op("e", "", VALUE));
+    uint64_t cost = 0;
+    put(&w, "e", "");
+    mvcc_entry_begin(w.m);
+    assert_int_equal(mvcc_write_put(w.m, bytes_str("a"), bytes_str("longer"), 0, NULL), 0);
+    assert_int_equal(apply_cost_with_kept_values(w.m, t, &w.heap.alloc, &cost), 0);
+    assert_int_equal(cost, apply_cost_put(1, 2 + 3) + apply_cost_put(1, 0));
+    damaged = 'a';
+    expect_footprint(t, 1, (struct apply_footprint){true, 0, 0});
+    mvcc_entry_abandon(w.m);
+}
+
+static void test_an_estimate_fails_without_memory_for_its_view(void **state)
+{
+    const txn_request *t = TXN(put_op("a", "", VALUE), delete_op("b", "0", false));
+    struct mvcc_view views[PINS_PER_BLOCK];
+    struct apply_deletion d;
+    assert_int_equal(apply_deletion_init(&d, t, &w.heap.alloc), 0);
+    for (size_t i = 0; i < PINS_PER_BLOCK; i++)
+        assert_int_equal(mvcc_view_open(w.m, 0, &views[i]), 0);
+    w.heap.fail_at = 1;
+    w.heap.fail_on = true;
+    assert_int_equal(apply_cost_with_kept_values(w.m, t, &w.heap.alloc, &(uint64_t){0}), E_NOMEM);
+    assert_int_equal(apply_footprint(w.m, t, 1, &w.heap.alloc, &(struct apply_footprint){0}),
+                     E_NOMEM);
+    assert_int_equal(apply_deletion_measure(&d, w.m, 9, &(struct apply_deletion_cost){0}), E_NOMEM);
+    for (size_t i = 0; i < PINS_PER_BLOCK; i++)
+        mvcc_view_close(&views[i]);
+    apply_deletion_deinit(&d);
 }
 
 int main(void)
@@ -417,6 +498,12 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_no_deletion_costs_more_than_the_bound, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_a_long_range_is_measured_and_probed_in_steps, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_a_probe_decompresses_only_the_values_that_apply_will,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_row_that_is_being_replaced_is_read_for_its_length,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_an_estimate_fails_without_memory_for_its_view, set_up,
                                         tear_down),
     };
     return cmocka_run_group_tests_name("apply: estimates", tests, NULL, NULL);

@@ -89,17 +89,19 @@ static void script_cluster(struct world *w, struct script *s)
     }
 }
 
-/* Nesting beyond a walk's first levels, views of their own, and a sort. */
+/* Nesting beyond a walk's first levels, more views than the first block of pins has, and a sort. */
 static void script_reads(struct world *w, struct script *s)
 {
     txn_request *t = txn_new(&w->a);
     Etcdserverpb__RangeRequest *old = range_of(&w->a, "a", "0");
     Etcdserverpb__PutRequest *kept = put_of(&w->a, "key0", "");
+    Etcdserverpb__RangeRequest *counts = range_of(&w->a, "none", "");
     old->revision = 5;
     old->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
     kept->ignore_value = kept->prev_kv = true;
     txn_success(&w->a, t, op_put(&w->a, kept));
-    txn_success(&w->a, t, op_range(&w->a, old));
+    for (int i = 0; i < PINS_PER_BLOCK; i++)
+        txn_success(&w->a, t, op_range(&w->a, i == 0 ? old : counts));
     for (int depth = 0; depth < 9; depth++) {
         txn_request *outer = txn_new(&w->a);
         txn_success(&w->a, outer, op_txn(&w->a, t));
@@ -172,7 +174,7 @@ static bool check_one(const struct script *s, size_t fail_at, bool nobody_waits)
         assert_null(w.out.result);
         assert_false(w.out.damaged);
         assert_false(mvcc__pins_taken(w.m));
-        assert_non_null(strstr(w.out.fatal, err_text(E_NOMEM)));
+        assert_non_null(strstr(w.out.fatal, " memory"));
     }
     world_close(&w);
     return failed;

@@ -137,15 +137,23 @@ static bool keeps_deleted(const char *ops)
 
 static void test_a_put_may_keep_what_an_earlier_op_has_deleted_onwards(void **state)
 {
-    static const char *const KEEP[] = {"dv", "dl", "pdpvp", "dnv", "npdv"};
-    static const char *const OTHERS[] = {"", "vd", "dp", "db", "rv"};
+    static const char *const KEEP[] = {"dv", "dl", "pdpvp", "dnv", "npdv", "nnnnnnnnndv"};
+    static const char *const OTHERS[] = {"", "vd", "dp", "db", "rv", "nnnnnnnnndp"};
     for (size_t i = 0; i < sizeof KEEP / sizeof *KEEP; i++) {
         assert_true(keeps_deleted(KEEP[i]));
         assert_false(keeps_deleted(OTHERS[i]));
     }
     w.heap.fail_at = w.heap.allocation_count + 1;
     assert_false(keeps_deleted("nrv")); /* which is not decoded */
+    assert_false(keeps_deleted("rv"));
     assert_true(keeps_deleted("dp"));
+}
+
+/* A txn with a deletion and a put, as an encoder may write it: the range's end before its key. */
+static void test_a_deletion_onwards_is_found_in_any_order_of_fields(void **state)
+{
+    const struct bytes txn = BYTES("\x12\x08\x1a\6\x12\1\0\n\1m\x12\7\x12\5\n\1m\x28\1");
+    assert_true(apply_may_keep_deleted(NORMAL(field(6, txn)), &w.heap.alloc));
 }
 
 int main(void)
@@ -160,6 +168,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_peer_url_must_parse_unless_its_member_is_removed,
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_put_may_keep_what_an_earlier_op_has_deleted_onwards,
+                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_deletion_onwards_is_found_in_any_order_of_fields,
                                         set_up, tear_down),
     };
     return cmocka_run_group_tests_name("apply: hazards", tests, NULL, NULL);

@@ -5,6 +5,7 @@
 #include "apply/txn.h"
 #include "apply_fixture.h"
 #include "log_lines.h"
+#include "mvcc/values.h"
 
 #define SAY(...)             log_lines_add(&said, __VA_ARGS__)
 #define B(text)              bin_end(&w.a, text)
@@ -63,6 +64,7 @@ static void say_output(const struct apply_counts *before)
     if (w.out.force_snapshot) SAY(", forces a snapshot");
     if (w.out.raise_nospace) SAY(", raises NOSPACE");
     if (w.out.nospace_of != 0) SAY(", NOSPACE of %" PRIx64, w.out.nospace_of);
+    if (mvcc__pins_taken(w.m)) SAY(", pins");
     say_count("puts", &now->puts, &before->puts);
     say_count("bytes", &now->put_bytes, &before->put_bytes);
     say_count("deletes", &now->deletes, &before->deletes);
@@ -93,6 +95,7 @@ static void entry(const char *text, Etcdserverpb__InternalRaftRequest *request)
     apply_begin(w.apply, &e);
     for (; apply_step(w.apply, 0, &budget, &w.out) == APPLY_MORE; budget = w.budget) {
         SAY(" %s", PAUSES[apply_pause(w.apply)]);
+        assert_int_equal(budget, 0);
         assert_int_equal(w.store.reads_open, 0);
     }
     assert_int_equal(apply_pause(w.apply), APPLY_PAUSE_NONE);
@@ -123,6 +126,7 @@ static void transactions(void)
 {
     ENTRY(.txn = TXN(ONE("x", MOD), ONE("x", CREATE), ONE("c", LEASE)));
     ENTRY(.txn = TXN(ONE("c", VALUE)));
+    ENTRY(.txn = TXN(ONE("x", MOD), ONE("y", MOD), DEL("x", .prev_kv = 0)));
     ENTRY(.txn = TXN(IF("c", LEASE, .range_end = B("d")), RANGE("a", .revision = 1)));
     ENTRY(.txn = TXN(IF("a", MOD, .range_end = B("0"), .result = 1)));
     ENTRY(.txn = TXN(RANGE("a", .range_end = B("0"), .sort_order = 1, .sort_target = 4)));
@@ -183,6 +187,7 @@ static void test_a_read_counts_its_ranges_and_can_end_at_any_pause(void **state)
             rc = apply_read_step(r, &(uint32_t){0}, NULL);
         if (rc == 0) {
             assert_int_equal(apply_read_ranges(r), 3);
+            assert_true(mvcc__pins_below(w.m, 2, 0)); /* any revision may still be named */
             apply_result_free(apply_read_take(r));
             assert_false(mvcc__pins_taken(w.m));
         }
@@ -214,12 +219,38 @@ static void test_an_entry_can_be_given_up_at_any_pause(void **state)
     assert_int_equal(s, APPLY_DONE);
 }
 
+static void test_long_values_and_many_rows_are_charged_by_their_size(void **state)
+{
+    static char value[3 * MVCC_BYTES_PER_ROW + 1];
+    size_t pauses[APPLY_PAUSE_COUNT] = {0};
+    uint32_t budget = 100;
+    REQUEST(r);
+    world_open(&w);
+    w.nobody_waits = true;
+    for (int i = 0; i <= MVCC_SLICE_KEYS; i++)
+        put(&w, (char[]){(char)('a' + i / 26), (char)('a' + i % 26), 0}, "");
+    put(&w, "aa", memset(value, 'v', sizeof value - 1));
+    r.put = PUT("aa", .ignore_value = true);
+    apply_begin(w.apply, &(struct apply_entry){++w.index, 1, .data = pack_request(&w, &r)});
+    assert_int_equal(apply_step(w.apply, 0, &budget, &w.out), APPLY_DONE);
+    assert_int_equal(100 - budget, 3 + 3); /* the check, the put and the row; its bytes */
+    w.nobody_waits = false;
+    r.put = NULL;
+    r.range = RANGE("a", .range_end = B("0"));
+    apply_begin(w.apply, &(struct apply_entry){++w.index, 1, .data = pack_request(&w, &r)});
+    while (apply_step(w.apply, 0, &(uint32_t){MVCC_SLICE_KEYS / 16}, &w.out) == APPLY_MORE)
+        pauses[apply_pause(w.apply)]++;
+    assert_int_equal(pauses[APPLY_PAUSE_RANGE_ROWS], 2); /* before each slice of rows */
+    world_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_entry_does_the_recorded_work),
         cmocka_unit_test(test_a_read_counts_its_ranges_and_can_end_at_any_pause),
         cmocka_unit_test(test_an_entry_can_be_given_up_at_any_pause),
+        cmocka_unit_test(test_long_values_and_many_rows_are_charged_by_their_size),
     };
     return cmocka_run_group_tests_name("apply: transcript", tests, NULL, NULL);
 }

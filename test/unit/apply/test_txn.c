@@ -185,6 +185,7 @@ static void cluster_txn(struct cluster *c, txn_request *t)
         assert_int_equal(c->w[i].out.published_to, c->m.changed ? c->m.revision : 0);
     }
     assert_null(c->w[2].out.result);
+    assert_false(mvcc__pins_taken(c->w[2].m));
     compare_result(c->w[0].out.result, &c->m, error);
     compare_result(c->w[1].out.result, &c->m, error);
 }
@@ -508,17 +509,31 @@ static void test_a_range_of_several_slices_has_all_its_rows(void **state)
     c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
     c->mod_revision = ROWS + 1; /* which only the last row reaches */
     txn_compare(&w.a, t, c);
-    Etcdserverpb__RangeRequest *r = range_of(&w.a, "k", "l");
-    txn_failure(&w.a, t, op_range(&w.a, r));
+    txn_failure(&w.a, t, op_range(&w.a, range_of(&w.a, "k", "l")));
     for (int sliced = 0; sliced < 2; sliced++) {
-        /* Values outside the enums mean their defaults. */
-        r->sort_order = (Etcdserverpb__RangeRequest__SortOrder)(sliced ? -1 : 3);
-        r->sort_target = (Etcdserverpb__RangeRequest__SortTarget)(sliced ? 5 : -1);
         w.budget = sliced ? 20 : UINT32_MAX;
         assert_int_equal(feed_txn(&w, t), APPLY_DONE);
         assert_int_equal(w.out.result->ops[1].row_count, ROWS);
         for (size_t i = 0; i < ROWS; i++)
             assert_int_equal(w.out.result->ops[1].rows[i].mod, i + 2);
+    }
+    world_close(&w);
+}
+
+static void test_a_sort_option_outside_its_enum_means_the_default(void **state)
+{
+    struct world w;
+    world_open(&w);
+    put(&w, "b", "1");
+    put(&w, "a", "2");
+    put(&w, "a", "3");
+    REQUEST(q);
+    q.range = range_of(&w.a, "a", "0");
+    for (int i = 0; i < 4; i++) {
+        q.range->sort_order = (Etcdserverpb__RangeRequest__SortOrder)(i % 2 == 0 ? -1 : 3);
+        q.range->sort_target = (Etcdserverpb__RangeRequest__SortTarget)(i / 2 == 0 ? -1 : 5);
+        assert_int_equal(feed(&w, &q), APPLY_DONE);
+        assert_span(row_of(w.out.result, 0, 0).key, "a");
     }
     world_close(&w);
 }
@@ -537,6 +552,7 @@ int main(void)
         cmocka_unit_test(test_a_result_outlives_a_compaction),
         cmocka_unit_test(test_keys_only_says_what_to_leave_out),
         cmocka_unit_test(test_a_range_of_several_slices_has_all_its_rows),
+        cmocka_unit_test(test_a_sort_option_outside_its_enum_means_the_default),
     };
     return cmocka_run_group_tests_name("apply: txn", tests, NULL, NULL);
 }

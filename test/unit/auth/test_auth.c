@@ -162,6 +162,10 @@ static void test_a_change_writes_only_its_rows_and_spares_the_old_version(void *
     assert_int_equal(auth_diff(empty, granted, note_row, &rows), 0);
     assert_int_equal(auth_diff(granted, a, note_row, &rows), 0);
     assert_true(bytes_eq(buf_bytes(&rows), S("+r0 +authRevision +u -r0 +authRevision ")));
+    assert_int_equal(change(&a, (struct auth_change){AUTH_ROLE_DELETE, .role = S("r1")}), 0);
+    buf_reset(&rows);
+    assert_int_equal(auth_diff(granted, a, note_row, &rows), 0);
+    assert_true(bytes_eq(buf_bytes(&rows), S("+u -r0 -r1 +authRevision ")));
     assert_int_equal(check(granted, AUTH_READ, S("k"), BYTES_EMPTY), 0);
     assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), E_PERMISSION_DENIED);
     auth_unref(empty);
@@ -559,6 +563,7 @@ static void test_a_user_keeps_the_other_roles_in_order(void **state)
     assert_int_equal(
         change(&a, (struct auth_change){AUTH_USER_GRANT_ROLE, .user = S("u"), .role = S("root")}),
         0);
+    assert_true(bytes_eq(auth_user_find(a, S("u"))->roles[1], S("r1")));
     assert_int_equal(
         change(&a, (struct auth_change){AUTH_USER_REVOKE_ROLE, .user = S("u"), .role = S("r1")}),
         0);
@@ -578,6 +583,7 @@ static void test_a_token_in_use_does_not_hold_up_the_sweep(void **state)
     for (int64_t now = 1; now < 200; now++) {
         assert_int_equal(auth_live_learn_token(l, (uint64_t)now, S("secret"), S("u"), now), 0);
         assert_int_equal(use(&heap, l, 1, now), 0);
+        assert_int_equal(use(&heap, l, (uint64_t)now, now), 0);
     }
     assert_true(heap.live_blocks < 40);
     auth_live_free(l);
@@ -604,6 +610,79 @@ static void test_a_role_reaches_a_user_behind_chunks_that_lack_it(void **state)
     test_heap_check_empty(&heap);
 }
 
+static void test_a_deleted_role_leaves_each_holder_its_own_other_roles(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    assert_int_equal(
+        change(&a, (struct auth_change){AUTH_USER_GRANT_ROLE, AUTH_ROOT, .role = S("r0")}), 0);
+    assert_int_equal(change(&a, (struct auth_change){AUTH_ROLE_DELETE, .role = S("r0")}), 0);
+    assert_int_equal(auth_user_find(a, S("u"))->role_count, 1);
+    assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), E_PERMISSION_DENIED);
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+static void test_a_role_reaches_its_user_after_a_deletion_late_in_the_chunk(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    for (unsigned n = 0; n < AUTH_CHUNK_RECORDS - 3; n++)
+        assert_int_equal(tenant(&a, AUTH_USER_ADD, n), 0);
+    assert_int_equal(tenant(&a, AUTH_USER_DELETE, AUTH_CHUNK_RECORDS - 4), 0);
+    assert_int_equal(grant(&a, "r0", (struct auth_perm){.key = S("k")}), 0);
+    assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), 0);
+    auth_unref(a);
+    test_heap_check_empty(&heap);
+}
+
+/* The rows begin with an unknown number. The ranges are ["", "c"), ["e", "e"), ["h", "g") and "k". */
+static void test_stored_permissions_without_keys_grant_nothing(void **state)
+{
+    struct test_heap heap;
+    struct auth *a = NULL;
+    test_heap_init(&heap);
+    assert_int_equal(set_up(&heap.alloc, &a), 0);
+    assert_int_equal(auth__set_role(a, S("\x78\1\n\1r\x12\3\x1a\1c\x12\6\x12\1e\x1a\1e"
+                                         "\x12\6\x12\1h\x1a\1g\x12\3\x12\1k")),
+                     0);
+    const size_t allocations = heap.allocation_count;
+    assert_int_equal(auth__set_user(a, S("\x78\1\n\1u\x1a\1r"), 1), 0);
+    assert_int_equal(heap.allocation_count, allocations + 1); /* no other version has the chunk */
+    struct auth__record *u = auth__record_ref(auth__find(&a->users, S("u")));
+    assert_int_equal(((struct auth__user *)u)->rights[AUTH_READ].count, 1);
+    assert_int_equal(check(a, AUTH_READ, S("b"), BYTES_EMPTY), E_PERMISSION_DENIED);
+    assert_int_equal(check(a, AUTH_READ, S("k"), BYTES_EMPTY), 0);
+    auth_unref(a);
+    auth__record_unref(&heap.alloc, u); /* which frees its role */
+    test_heap_check_empty(&heap);
+}
+
+static void test_without_a_ttl_no_token_is_kept(void **state)
+{
+    struct test_heap heap;
+    struct auth_live *l = NULL;
+    const struct rwlock face = CHECKED_LOCK(&lock);
+    test_heap_init(&heap);
+    const struct auth_live_opts opts = {&heap.alloc, &face, 0, memcmp, wipe, NULL, NULL};
+    assert_int_equal(auth_live_new(&opts, &l), 0);
+    assert_int_equal(auth_live_add_token(l, 1, S("secret"), S("u"), 0), 0);
+    assert_int_equal(use(&heap, l, 1, 0), E_INVALID_AUTH_TOKEN);
+    auth_live_free(l);
+    test_heap_check_empty(&heap);
+}
+
+static void test_a_grant_conflicts_with_any_copy_of_another_type(void **state)
+{
+    const struct auth_perm perms[] = {{AUTH_WRITE, S("a"), S("b")}, {AUTH_READ, S("a"), S("b")}};
+    assert_int_equal(auth_grant_effect(&(struct auth_role){S("r"), perms, 2}, &perms[1]),
+                     AUTH_GRANT_CONFLICTS);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -627,6 +706,11 @@ int main(void)
         cmocka_unit_test(test_a_user_keeps_the_other_roles_in_order),
         cmocka_unit_test(test_a_token_in_use_does_not_hold_up_the_sweep),
         cmocka_unit_test(test_a_role_reaches_a_user_behind_chunks_that_lack_it),
+        cmocka_unit_test(test_a_deleted_role_leaves_each_holder_its_own_other_roles),
+        cmocka_unit_test(test_a_role_reaches_its_user_after_a_deletion_late_in_the_chunk),
+        cmocka_unit_test(test_stored_permissions_without_keys_grant_nothing),
+        cmocka_unit_test(test_without_a_ttl_no_token_is_kept),
+        cmocka_unit_test(test_a_grant_conflicts_with_any_copy_of_another_type),
     };
     return cmocka_run_group_tests_name("auth", tests, NULL, NULL);
 }

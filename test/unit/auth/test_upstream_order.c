@@ -68,6 +68,10 @@ static void test_so_they_do_when_bad_pivots_lead_to_heapsort(void **state)
 {
     const char *keys = "CDEFGHIJKLMYANZWY[XZWYOQBRYUXZPTSXZWY[VZWY[XZWY[";
     assert_int_equal(add_order(0, bytes_str(keys)), 0x062cd767);
+    keys = "CDEFKHMJKLBYANZWY[XZWYOQBRYUXWPTSXZWY[VZWY[XZWY[";
+    assert_int_equal(add_order(0, bytes_str(keys)), 0x58ec9aaf);
+    keys = "CDEFKHMJKLJYANXWY[XZWYOQBRYUXWPTSXZWY[VZWY[XZWY[";
+    assert_int_equal(add_order(0, bytes_str(keys)), 0xa4cfb838);
 }
 
 static void change(struct auth **a, struct auth_change c)
@@ -121,12 +125,20 @@ static void test_inverted_ranges_get_the_verdicts_of_upstreams_tree(void **state
     test_heap_check_empty(&heap);
 }
 
+static void test_equal_keys_end_as_in_go_when_a_later_span_descends(void **state)
+{
+    const char *keys = "NOPQR0TUVWXYZ[\\]^_`abcdefghijklmnopqrstuvw"
+                       "GGFFEEDDCCBB0123456789:;<=>?s<=>?@ABCDEFGHIJKLMNO";
+    assert_int_equal(add_order(0, bytes_str(keys)), 0x4bcc0acb);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_equal_keys_end_in_the_order_of_go),
         cmocka_unit_test(test_so_they_do_when_bad_pivots_lead_to_heapsort),
         cmocka_unit_test(test_inverted_ranges_get_the_verdicts_of_upstreams_tree),
+        cmocka_unit_test(test_equal_keys_end_as_in_go_when_a_later_span_descends),
     };
     return cmocka_run_group_tests_name("auth: as upstream orders", tests, NULL, NULL);
 }
