@@ -138,8 +138,8 @@ void apply__txn_assert_no_reader(const struct apply_txn *x);
 int apply__txn_push(struct apply_txn *x, const struct apply__prog_op *op); /* E_NOMEM */
 /* Opens `base`. Errors: those of mvcc_view_open(). */
 int apply__txn_base(struct apply_txn *x);
-/* Counts down; true when there was a step left. */
-bool apply__spend(uint32_t *budget, uint32_t steps);
+/* Counts down, but not below 0. */
+void apply__spend(uint32_t *budget, uint32_t steps);
 /* Charges the budget for a row of which `bytes` were read. */
 void apply__spend_row(uint32_t *budget, size_t bytes);
 /* Asks the gate, and spends the whole budget if that refuses. */

@@ -202,7 +202,7 @@ static int lease_revoke_step(struct apply *a, uint32_t *budget)
     int rc = 0;
     while (rc == 0) {
         if (*budget == 0) return 1;
-        (void)apply__spend(budget, 1);
+        apply__spend(budget, 1);
         rc = lease_revoke_key(a, r->id);
         if (rc == 0) a->item_at++;
     }
@@ -227,7 +227,7 @@ static int lease_checkpoint_step(struct apply *a, uint32_t *budget)
     const Etcdserverpb__LeaseCheckpointRequest *r = a->request.msg;
     for (; a->item_at < r->n_checkpoints; a->item_at++) {
         if (*budget == 0) return 1;
-        (void)apply__spend(budget, 1);
+        apply__spend(budget, 1);
         const Etcdserverpb__LeaseCheckpoint *c = r->checkpoints[a->item_at];
         bool known = lease_checkpoint(a->config.leases, c->id, c->remaining_ttl, a->now_ns);
         if (!known || !checkpoints_persist(a)) continue;

@@ -3,15 +3,14 @@
 #include "mvcc/replace.h"
 #include "mvcc/values.h"
 
-bool apply__spend(uint32_t *budget, uint32_t steps)
+void apply__spend(uint32_t *budget, uint32_t steps)
 {
     *budget = *budget > steps ? *budget - steps : 0;
-    return *budget > 0;
 }
 
 void apply__spend_row(uint32_t *budget, size_t bytes)
 {
-    (void)apply__spend(budget, (uint32_t)(1 + bytes / MVCC_BYTES_PER_ROW));
+    apply__spend(budget, (uint32_t)(1 + bytes / MVCC_BYTES_PER_ROW));
 }
 
 bool apply__may_read(const struct apply_txn *x, uint32_t *budget)
@@ -112,7 +111,7 @@ static int check_step(struct apply_txn *x, uint32_t *budget)
 {
     while (x->at < x->prog_count) {
         if (*budget == 0) return 1;
-        (void)apply__spend(budget, 1);
+        apply__spend(budget, 1);
         x->answer = apply__check_op(x, &x->prog[x->at]);
         if (x->answer < 0) return 0;
         x->at++;

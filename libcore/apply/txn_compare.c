@@ -89,7 +89,7 @@ static int compare_one_key(struct apply_txn *x, const Etcdserverpb__Compare *c, 
                            bool *holds, struct errmsg *em)
 {
     if (reads_rows(c) && !apply__may_read(x, budget)) return 1;
-    (void)apply__spend(budget, 1);
+    apply__spend(budget, 1);
     struct mvcc_row row;
     int rc = mvcc_view_get(x->base, apply__bytes(c->key), &row);
     if (rc == E_NOTFOUND) {
@@ -105,7 +105,7 @@ static int compare_rows(struct apply_txn *x, const Etcdserverpb__Compare *c, uin
 {
     while (x->row_at < x->range.row_count && !x->row_differs) {
         if (*budget == 0 || (reads_rows(c) && !apply__may_read(x, budget))) return 1;
-        (void)apply__spend(budget, 1);
+        apply__spend(budget, 1);
         bool holds = false;
         int rc = compare_row(x, c, mvcc_range_row(&x->range, x->row_at), budget, &holds, em);
         if (rc < 0) return rc;
@@ -131,7 +131,7 @@ static int compare_range(struct apply_txn *x, const Etcdserverpb__Compare *c, ui
         uint32_t keys = *budget < MVCC_SLICE_KEYS ? *budget : MVCC_SLICE_KEYS;
         if (keys == 0) return 1;
         rc = mvcc_range_step(&x->range, keys, em);
-        (void)apply__spend(budget, keys);
+        apply__spend(budget, keys);
         if (rc < 0) return rc;
         if (rc == 0) break;
     }
@@ -220,7 +220,7 @@ int apply__compare_step(struct apply_txn *x, uint32_t *budget, struct errmsg *em
             if (rc != 0) return rc;
         }
         if (*budget == 0) return 1;
-        (void)apply__spend(budget, 1);
+        apply__spend(budget, 1);
         int rc = frame_walk(x, f);
         if (rc < 0) return rc;
     }

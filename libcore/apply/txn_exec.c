@@ -182,7 +182,7 @@ static int exec_delete(struct apply_txn *x, const Etcdserverpb__DeleteRangeReque
         uint32_t keys = *budget < MVCC_SLICE_KEYS ? *budget : MVCC_SLICE_KEYS;
         if (keys == 0) return 1;
         rc = mvcc_delete_step(&x->delete, keys);
-        (void)apply__spend(budget, keys);
+        apply__spend(budget, keys);
     }
     if (rc == 0 && x->result != NULL) rc = delete_result(x, result_op(x));
     if (rc < 0) return rc;
@@ -263,7 +263,7 @@ static int range_rows(struct apply_txn *x, struct apply_op *op, uint32_t *budget
         for (; x->row_at < end; x->row_at++) {
             rows.own[x->row_at] = *mvcc_range_row(&x->range, x->row_at);
         }
-        (void)apply__spend(budget, MVCC_SLICE_KEYS / 16);
+        apply__spend(budget, MVCC_SLICE_KEYS / 16);
     }
     op->row_count = n;
     return 0;
@@ -274,7 +274,7 @@ static int range_step(struct apply_txn *x, bool reads, uint32_t *budget, struct 
     const uint32_t most = reads ? GATED_VALUES : MVCC_SLICE_KEYS;
     const uint32_t keys = *budget < most ? *budget : most;
     const int rc = mvcc_range_step(&x->range, keys, em);
-    (void)apply__spend(budget, reads ? (uint32_t)mvcc_values_spent(x->range.values) : keys);
+    apply__spend(budget, reads ? (uint32_t)mvcc_values_spent(x->range.values) : keys);
     return rc;
 }
 
@@ -308,7 +308,7 @@ static int exec_op(struct apply_txn *x, const struct apply__prog_op *op, uint32_
     case APPLY_OP_PUT:
         if ((op->put->ignore_value || op->put->ignore_lease) && !apply__may_read(x, budget))
             return 1;
-        (void)apply__spend(budget, 1);
+        apply__spend(budget, 1);
         return exec_put(x, op->put, budget, em);
     case APPLY_OP_RANGE: return exec_range(x, op->range, budget, em);
     case APPLY_OP_DELETE_RANGE: return exec_delete(x, op->del, budget);
@@ -322,7 +322,7 @@ static int exec_op(struct apply_txn *x, const struct apply__prog_op *op, uint32_
     case APPLY_OP_CONF_CHANGE:
     case APPLY_OP_OTHER: break;
     }
-    (void)apply__spend(budget, 1);
+    apply__spend(budget, 1);
     return 0;
 }
 
