@@ -38,6 +38,8 @@ static void test_range(void **state)
     assert_int_equal(apply_check_range(r), E_INVALID_SORT_OPTION);
     r->sort_order = ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND;
     assert_int_equal(apply_check_range_stream(r), E_RANGE_STREAM_SORT);
+    r->sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__VALUE;
+    assert_int_equal(apply_check_range(r), 0);
     r->sort_target = (Etcdserverpb__RangeRequest__SortTarget)5;
     assert_int_equal(apply_check_range(r), E_INVALID_SORT_OPTION);
     r->key.len = 0;

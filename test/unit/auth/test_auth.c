@@ -274,6 +274,8 @@ static void test_a_learned_token_lives_from_when_the_member_was_current(void **s
     assert_int_equal(use(&heap, l, 2, 110), 0);
     assert_int_equal(use(&heap, l, 3, 105), 0);
     assert_int_equal(use(&heap, l, 4, 106), E_INVALID_AUTH_TOKEN);
+    assert_int_equal(auth_live_learn_token(l, 5, S("secret"), S("u"), 105), 0);
+    assert_int_equal(use(&heap, l, 5, 105), 0);
     auth_live_free(l);
     test_heap_check_empty(&heap);
 }
@@ -640,7 +642,7 @@ static void test_a_role_reaches_its_user_after_a_deletion_late_in_the_chunk(void
     test_heap_check_empty(&heap);
 }
 
-/* The rows begin with an unknown number. The ranges are ["", "c"), ["e", "e"), ["h", "g") and "k". */
+/* Both rows have an unknown field. The ranges: ["", "c"), ["e", "e"), ["h", "g") and "k". */
 static void test_stored_permissions_without_keys_grant_nothing(void **state)
 {
     struct test_heap heap;
