@@ -18,7 +18,7 @@ enum { E = 10, T = 70, TERM = 2, START = 10, WAITERS_MAX = 40 };
 #define EXPECT(input, text) ((void)(input), assert_string_equal(outputs(), text))
 #define DO(input)           ((void)(input), (void)outputs())
 #define HEAR(kind, ...)     hear((struct raft_message){.type = RAFT_MSG_##kind, .from = __VA_ARGS__})
-#define NOTE(...)           node_raft_note(h.n, &(struct node_to_raft){.kind = __VA_ARGS__})
+#define NOTE(...)           outcome(node_raft_note(h.n, &(struct node_to_raft){.kind = __VA_ARGS__}))
 #define CASE(f)             cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 static struct half {
@@ -34,11 +34,18 @@ static struct half {
     uint64_t seq;               /* of the last write */
     raft_index handed, applied; /* the last entries that apply was given, and has reported */
     struct raft_message sent;   /* the last message, without entries and snapshot */
+    struct node_terms terms;    /* the last that a write had */
     struct node_waiter waiters[WAITERS_MAX];
     size_t waiter_count;
 } h;
 
 static struct log_lines said, logged;
+
+static inline int outcome(int rc)
+{
+    assert_true(rc <= 0);
+    return rc;
+}
 
 static inline struct raft_status now(void)
 {
@@ -52,7 +59,10 @@ static inline void say_write(struct node_persist *p)
     SAY(p->must_sync ? "sync" : "write");
     if (p->entry_count > 0) SAY(":%d+%zu", (int)p->entries->index, p->entry_count);
     if (p->snapshot != NULL) SAY("+snapshot");
-    if (p->terms != NULL) SAY("+%zuterms", p->terms->len / NODE_TERM_BYTES);
+    if (p->terms != NULL) {
+        node_terms_decode(rcbuf_bytes(p->terms), &h.terms);
+        SAY("+%zuterms", h.terms.count);
+    }
     assert_int_equal(p->seq, ++h.seq);
     node_persist_deinit(p, &h.heap.alloc);
 }
@@ -154,7 +164,7 @@ static inline int hear(struct raft_message m)
 {
     m.to = 1;
     if (m.term == 0 && m.type != RAFT_MSG_PROP) m.term = now().hard_state.term;
-    return node_raft_message(h.n, &m);
+    return outcome(node_raft_message(h.n, &m));
 }
 
 static inline void tick(void)
@@ -282,7 +292,10 @@ static inline int set_up(void **state)
 static inline int tear_down(void **state)
 {
     starve(0);
-    if (h.n != NULL && h.waiter_count > 0) DO(node_raft_stop(h.n));
+    if (h.waiter_count > 0) {
+        DO(node_raft_stop(h.n));
+        assert_int_equal(h.n->waiting_bytes + h.n->read_count + h.n->move_count, 0);
+    }
     node_raft_free(h.n);
     test_heap_check_empty(&h.heap);
     return 0;

@@ -1,6 +1,8 @@
 /* How long the apply half trusts its leadership for leases, and when it revokes and lists them. */
 #include "apply_half.h"
 
+#include "health/lineage.h"
+
 #define SCAN (SECOND / 2)
 
 static struct node_renewal renewals[1100];
@@ -291,6 +293,16 @@ static void test_leases_run_from_the_first_entry_of_the_own_term(void **state)
     assert_int_equal(info.expiry_ns, w.now_ns + 60 * SECOND + 2 * ELECTION);
 }
 
+static void test_a_store_with_only_a_lease_counts_as_written(void **state)
+{
+    for (lease_id count = 0; count <= 1; count++, restart()) {
+        lead_with(count, 60);
+        DO(empty(1), "");
+        const struct health_holding holding = health_holding(&w.status.health.lineage.holding);
+        assert_true(holding.revision == 1 && holding.written == (count == 1));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -307,6 +319,7 @@ int main(void)
         CASE(test_a_lost_checkpoint_is_replaced_and_renewals_wait_for_it),
         CASE(test_a_scan_makes_eight_entries_of_1000_checkpoints),
         CASE(test_leases_run_from_the_first_entry_of_the_own_term),
+        CASE(test_a_store_with_only_a_lease_counts_as_written),
     };
     return cmocka_run_group_tests_name("node: apply half, leases", tests, NULL, NULL);
 }

@@ -153,6 +153,48 @@ static void sizes_are_close_and_never_too_small(void **state)
     assert_int_equal(node_log_sizes_reach(&s, UINT64_MAX), 199999);
 }
 
+static void sizes_are_exact_for_few_entries(void **state)
+{
+    struct node_log_sizes s = {.count = 0};
+    for (raft_index i = 22; i < 42; i++)
+        node_log_sizes_add(&s, i / 2, i % 2 == 0 ? 84 : 1000); /* the second replaces the first */
+    for (uint64_t count = 0; count <= 10; count++) {
+        node_log_sizes_drop(&s, 10 + count);
+        assert_int_equal(node_log_sizes_reach(&s, UINT64_MAX), 10 + count);
+        assert_int_equal(node_log_sizes_reach(&s, 101), count < 10 ? 19 : 20);
+        assert_int_equal(node_log_sizes_reach(&s, 100), 20);
+        assert_int_equal(node_log_sizes_reach(&s, 0), 20);
+    }
+}
+
+static void a_new_mark_replaces_the_one_between_the_closest_neighbours(void **state)
+{
+    for (raft_index near = 2; near < NODE_LOG_MARKS_MAX - 1; near += 31) {
+        struct node_log_sizes s = {.count = NODE_LOG_MARKS_MAX};
+        for (raft_index i = 1; i < NODE_LOG_MARKS_MAX; i++) {
+            const uint64_t bytes = i == near || i == near + 1 ? 90 : 100;
+            s.last = s.marks[i] = (struct node_log_mark){i, s.last.bytes + bytes};
+        }
+        node_log_sizes_add(&s, NODE_LOG_MARKS_MAX, 1000);
+        for (size_t i = 0; i < NODE_LOG_MARKS_MAX; i++)
+            assert_int_equal(s.marks[i].index, i + (i >= near));
+    }
+}
+
+static void marks_get_closer_again_when_old_entries_are_dropped(void **state)
+{
+    struct node_log_sizes s = {.count = 0};
+    node_log_sizes_add(&s, 1, 1000000);
+    node_log_sizes_add(&s, 2, 84);
+    assert_int_equal(node_log_sizes_reach(&s, 101), 1);
+    node_log_sizes_add(&s, 3, 84);
+    assert_int_equal(node_log_sizes_reach(&s, 101), 3);
+    node_log_sizes_drop(&s, 1);
+    node_log_sizes_add(&s, 4, 84);
+    node_log_sizes_add(&s, 5, 84);
+    assert_int_equal(node_log_sizes_reach(&s, 101), 4);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +205,9 @@ int main(void)
         cmocka_unit_test(nothing_from_before_a_downgrade_is_sent),
         cmocka_unit_test(the_storage_version_waits_for_a_snapshot_that_succeeds),
         cmocka_unit_test(sizes_are_close_and_never_too_small),
+        cmocka_unit_test(sizes_are_exact_for_few_entries),
+        cmocka_unit_test(a_new_mark_replaces_the_one_between_the_closest_neighbours),
+        cmocka_unit_test(marks_get_closer_again_when_old_entries_are_dropped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* Which changes of members and of versions are allowed, and what a forced start commits. */
+/* Which changes of members and of versions are allowed, and what a new cluster commits. */
 #include "node_member.h"
 
 #include "node/node_reconfig.h"
@@ -26,7 +26,7 @@ static int tear_down(void **state)
 }
 
 /* One letter for each member, from ID 1 on. A voter is connected (c), just connected (j), down (d)
- * or has never started (u). A learner is connected (l) or down (m). */
+ * or has never started (u). A learner is connected (l), just connected (n) or down (m). */
 static void set_members(const char *kinds, const char *version, const char *target)
 {
     const struct bytes url = bytes_str("http://a:2380");
@@ -39,7 +39,7 @@ static void set_members(const char *kinds, const char *version, const char *targ
     for (size_t i = 0; i < content.member_count; i++) {
         list[i] = (struct member){.id = i + 1,
                                   .name = bytes_str(kinds[i] == 'u' ? "" : "name"),
-                                  .is_learner = kinds[i] == 'l' || kinds[i] == 'm',
+                                  .is_learner = strchr("lmn", kinds[i]) != NULL,
                                   .peer_urls = &url,
                                   .peer_url_count = 1};
     }
@@ -51,7 +51,7 @@ static void set_members(const char *kinds, const char *version, const char *targ
 static int64_t connected_ns(void *kinds, uint64_t id)
 {
     const char kind = id == 1 ? 'd' : ((const char *)kinds)[id - 1];
-    return kind == 'c' || kind == 'l' ? NODE_HEALTHY_NS : kind == 'j' ? 0 : -1;
+    return kind == 'c' || kind == 'l' ? NODE_HEALTHY_NS : kind == 'j' || kind == 'n' ? 0 : -1;
 }
 
 static void test_a_change_of_members_must_leave_a_connected_quorum(void **state)
@@ -74,6 +74,7 @@ static void test_a_change_of_members_must_leave_a_connected_quorum(void **state)
                 {"ccdj", SICK, SICK, SICK, SICK, 0},
                 {"ccul", FEW, SICK, 0, FEW, 0},
                 {"cuul", FEW, SICK, 0, FEW, FEW},
+                {"cn", 0, 0, 0, FEW, 0},
                 {"ccdc", 0, 0, 0, 0, 0}};
     for (size_t i = 0; i < COUNT(rows); i++) {
         const size_t last = strlen(rows[i].kinds);
@@ -162,7 +163,7 @@ static void expect_forced(const struct raft_restored *r, const struct raft_entry
     }
 }
 
-/* The store has the voters 2 and 5, and the learner 3. */
+/* The store has the voters 2 and 5, and the learners 3 and 8. */
 static const struct forced {
     raft_id self;
     const char *entries;
@@ -170,18 +171,18 @@ static const struct forced {
     int error;
     size_t kept;
     const char *removed;
-} FORCED[] = {{2, "", 0, 0, 0, 0, "35"},           {5, "pppa7p", 0, 1, 0, 3, "23"},
-              {2, "a7l1r5u9p", 0, 4, 0, 5, "137"}, {2, "a7a4", 1, 2, 0, 2, "345"},
-              {3, "a3", 0, 1, 0, 1, "25"},         {2, "r3r5p", 0, 2, 0, 0, ""},
-              {3, "a7a3", 0, 1, E_CONFIG, 0, ""},  {2, "r2l2", 0, 2, E_CONFIG, 0, ""},
-              {2, "xp", 0, 2, E_CORRUPT, 0, ""},   {2, "xa7", 0, 2, E_CORRUPT, 0, ""},
-              {2, "p", 0, 2, E_CORRUPT, 0, ""}};
+} FORCED[] = {{2, "", 0, 0, 0, 0, "358"},           {5, "pppa7p", 0, 1, 0, 3, "238"},
+              {2, "a7l1r5u9p", 0, 4, 0, 5, "1378"}, {2, "a7a4", 1, 2, 0, 2, "3458"},
+              {3, "a3", 0, 1, 0, 1, "258"},         {2, "r3r5r8p", 0, 3, 0, 0, ""},
+              {5, "a3l1", 0, 2, 0, 2, "1238"},      {3, "a7a3", 0, 1, E_CONFIG, 0, ""},
+              {2, "r2l2", 0, 2, E_CONFIG, 0, ""},   {2, "xp", 0, 2, E_CORRUPT, 0, ""},
+              {2, "xa7", 0, 2, E_CORRUPT, 0, ""},   {2, "p", 0, 2, E_CORRUPT, 0, ""}};
 
 /* Returns false if the n-th allocation has failed. */
 static bool force(const struct forced *f, size_t nth)
 {
     static const struct raft_conf_state CONF = {
-        .voters = {2, 5}, .voter_count = 2, .learners = {3}, .learner_count = 1};
+        .voters = {2, 5}, .voter_count = 2, .learners = {3, 8}, .learner_count = 2};
     struct raft_entry old[ENTRIES_MAX];
     struct raft_entry *out = old;
     struct errmsg em = {""};
@@ -215,6 +216,25 @@ static void test_a_forced_start_keeps_the_writes_and_removes_the_committed_membe
     }
 }
 
+static void make_first_entries(struct test_heap *h, void *arg)
+{
+    const struct member list[] = {{.id = 3}, {.id = 1}, {.id = 2}};
+    struct raft_entry *v = NULL;
+    const int rc = node_first_entries(&h->alloc, list, 3, &v);
+    assert_int_equal(rc, h->failure_count > 0 ? E_NOMEM : 0);
+    for (size_t i = 0; rc == 0 && i < 3; i++) {
+        struct pb_conf_change cc;
+        assert_int_equal(pb_conf_change_decode(rcbuf_bytes(v[i].data), &cc), 0);
+        assert_int_equal(cc.node_id, i + 1);
+    }
+    if (rc == 0) raft_entries_free(&h->alloc, v, 3);
+}
+
+static void test_the_first_entries_add_the_members_in_the_order_of_their_ids(void **state)
+{
+    assert_true(test_heap_every_failure(make_first_entries, NULL) > 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -225,6 +245,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             test_a_forced_start_keeps_the_writes_and_removes_the_committed_members, set_up,
             tear_down),
+        cmocka_unit_test(test_the_first_entries_add_the_members_in_the_order_of_their_ids),
     };
     return cmocka_run_group_tests_name("node: rules of the cluster", tests, NULL, NULL);
 }

@@ -1,4 +1,7 @@
 /* The raft half alone: appends, the entries in memory, changes of members, and snapshots. */
+#include "health/health_int.h"
+#include "node/node_space.h"
+
 #include "half.h"
 
 enum { OVERHEAD = 64 }; /* of an entry in memory */
@@ -112,6 +115,7 @@ static void a_log_that_ends_before_the_leaders_commit_index_is_fatal(void **stat
     follow();
     EXPECT(HEAR(HEARTBEAT, 2, .commit = START), "HeartbeatResp>2");
     DO(HEAR(HEARTBEAT, 2, .term = TERM - 1, .commit = START + 1));
+    assert_int_equal(HEAR(HEARTBEAT, 1, .commit = START + 1), E_INVAL);
     assert_false(atomic_load(&h.status.lost_log));
     EXPECT(HEAR(HEARTBEAT, 2, .commit = START + 1), "fatal(this member has lost data)");
     assert_true(atomic_load(&h.status.lost_log));
@@ -127,6 +131,108 @@ static void a_diverged_member_only_learns_who_leads(void **state)
     assert_false(snapshot(20, false));
     EXPECT(HEAR(HEARTBEAT, 3, .term = TERM + 1, .commit = START + 1), "lead:3 sync");
     assert_true(now().last == START + 1 && now().hard_state.commit == START);
+    ticks(2 * E);
+    h.heard[2] = false;
+    ticks(1);
+    assert_int_equal(now().lead, 2);
+}
+
+static void a_leader_that_has_committed_another_entry_shows_a_fork(void **state)
+{
+    follow();
+    DO(HEAR(HEARTBEAT, 2, .term = TERM + 1));
+    assert_int_equal(HEAR(APP, 2, .index = START, .log_term = TERM + 1), E_INVAL);
+    assert_false(health_is_diverged(h.n->health));
+    DO(HEAR(HEARTBEAT, 2, .commit = START));
+    assert_true(health_is_diverged(h.n->health));
+}
+
+static void the_bytes_that_wait_for_a_sync_are_counted(void **state)
+{
+    follow();
+    h.disk_stuck = true;
+    DO(append(10, 3, 7, 10));
+    assert_int_equal(h.n->health->condition.unsynced_bytes, 21);
+    DO(h.disk_stuck = false);
+    assert_int_equal(h.n->health->condition.unsynced_bytes, 0);
+}
+
+/* --- terms and lineage ------------------------------------------------------------------------ */
+
+static void expect_term(size_t i, raft_index first, raft_index last, raft_index request_index)
+{
+    assert_int_equal(h.terms.v[i].first, first);
+    assert_int_equal(h.terms.v[i].last, last);
+    assert_int_equal(h.terms.v[i].request, request_index);
+}
+
+static void a_start_writes_the_terms_of_the_committed_entries(void **state)
+{
+    const struct node_terms in_wal = {.v = {{TERM, 4, 14, 5, 0, false}}, .count = 1};
+    for (raft_index commit = 10; commit <= 12; commit += 2, start_over()) {
+        struct raft_entry v[] = {{3, 11, 0, NULL}, {3, 12, 0, zeros(1)}, {3, 13, 0, NULL}};
+        h.opts.terms = &in_wal;
+        h.restored.entries = v;
+        h.restored.entry_count = 3;
+        h.restored.applied = commit;
+        h.restored.hard_state = (struct raft_hard_state){3, 0, commit};
+        start();
+        rcbuf_unref(v[1].data);
+        DO(HEAR(HEARTBEAT, 2, .term = 4));
+        assert_int_equal(h.terms.count, commit == 10 ? 1 : 2);
+        expect_term(0, 4, 10, 5);
+        if (commit == 12) expect_term(1, 11, 12, 12);
+    }
+}
+
+/* In the sender's log, term 3 begins at `first` and reaches beyond the snapshot. */
+static bool snapshot_with_terms(raft_term term, raft_index first)
+{
+    const struct node_terms terms = {.v = {{3, first, 25, 0, 0, false}}, .count = 1};
+    struct raft_entry e = {.data = node_terms_encode(&terms, &h.heap.alloc)};
+    struct raft_snapshot s = {{20, 3, h.restored.snapshot.conf}, zeros(1)};
+    const struct raft_message m = {RAFT_MSG_SNAP, 1, 2, term, .entries = &e, .entry_count = 1,
+                                   .snapshot = &s};
+    const bool accepted = node_raft_snapshot(h.n, &m);
+    rcbuf_unref(e.data);
+    rcbuf_unref(s.data);
+    (void)outputs();
+    return accepted;
+}
+
+static void a_snapshot_is_refused_if_its_terms_show_a_fork(void **state)
+{
+    for (raft_index first = 12; first <= 13; first++, start_over()) {
+        follow();
+        DO(append(10, 2, 1, 12));
+        assert_false(snapshot_with_terms(TERM - 1, 12));
+        assert_false(health_is_diverged(h.n->health));
+        assert_int_equal(snapshot_with_terms(3, first), first == 13);
+        assert_int_equal(health_is_diverged(h.n->health), first == 12);
+        if (first == 13) expect_term(0, 13, 20, 0);
+    }
+}
+
+/* The first request is found by the start, committed later, skipped by a snapshot, or purged. */
+static void the_lineage_needs_the_first_request(void **state)
+{
+    struct health_lineage seen[4];
+    const struct node_terms in_wal = {.v = {{1, 1, START, 0, 0, true}}, .count = 1};
+    for (size_t i = 0; i < 4; i++, start_over()) {
+        struct health_marks marks = {.lineage = {5, 0}};
+        h.opts.terms = &in_wal;
+        follow();
+        if (i == 0 || i == 3) DO(append(10, 2, 1, 12));
+        if (i == 3) DO(NOTE(NODE_COMPACT_LOG, 11));
+        node_raft_start_lineage(h.n, &(struct health_lineage_start){.marks = marks, .wall_ms = 1});
+        if (i == 1) DO(append(10, 2, 1, 12));
+        if (i == 2) DO(snapshot(20, false));
+        assert_true(node_raft_next_marks(h.n, &marks));
+        seen[i] = marks.lineage;
+    }
+    assert_true(seen[0].origin == 5 && seen[0].branch != 0);
+    assert_memory_equal(&seen[1], &seen[0], sizeof *seen);
+    assert_true(seen[2].origin == 0 && seen[3].origin == 0);
 }
 
 /* --- entries in memory ------------------------------------------------------------------------ */
@@ -145,6 +251,32 @@ static void applied_entries_stay_up_to_a_size_that_shrinks_with_age(void **state
     ticks(100);
     DO(append(27, 2, MIB, 29));
     assert_int_equal(now().first, 28);
+}
+
+static void an_entry_leaves_memory_only_after_its_sync(void **state)
+{
+    h.opts.memory_limit = (uint64_t)16 * 1000;
+    follow();
+    DO(append(10, 1, 1, 11));
+    DO(snapshot(20, false));
+    h.disk_stuck = true;
+    DO(append(20, 2, 1000 - OVERHEAD, 22));
+    assert_int_equal(now().first, 21);
+    DO(h.disk_stuck = false);
+    assert_int_equal(now().first, 22);
+}
+
+static void entries_are_sent_while_they_are_smaller_than_the_store(void **state)
+{
+    h.opts.floor_by_size = true;
+    follow();
+    DO(append(10, 10, 100 - 16, 20));
+    for (uint64_t bytes = 301; bytes >= 300; bytes--) {
+        node_raft_store_bytes(h.n, bytes);
+        DO(NOTE(NODE_COMPACT_LOG, 20));
+        assert_int_equal(now().floor, bytes == 301 ? 17 : 18);
+    }
+    assert_int_equal(node_log_sizes_reach(&h.n->sizes, UINT64_MAX), 18);
 }
 
 static void a_member_without_followers_keeps_no_applied_entry(void **state)
@@ -208,6 +340,18 @@ static void a_snapshot_overtakes_a_change(void **state)
     assert_int_equal(raft_conf(h.n->core)->voter_count, 3);
 }
 
+static void the_status_says_whether_the_member_is_a_learner(void **state)
+{
+    h.restored.snapshot.conf = (struct raft_conf_state){
+        .voters = {2}, .voter_count = 1, .learners = {1, 3}, .learner_count = 2};
+    for (raft_id id = 1; id <= 3; id++) {
+        h.opts.id = id;
+        node_raft_free(h.n);
+        start();
+        assert_int_equal(atomic_load(&h.status.learner), id != 2);
+    }
+}
+
 static void an_impossible_change_is_fatal(void **state)
 {
     h.restored.snapshot.conf.voter_count = 1;
@@ -258,9 +402,16 @@ static void the_slot_is_taken_until_the_snapshot_is_applied(void **state)
     struct node_arrival a;
     follow();
     h.apply_stuck = true;
+    DO(append(10, 1, 1, 11));
+    assert_false(node__transfer_arrives(h.n) || node__transfer_progresses(h.n));
     EXPECT(arrive(&a, TERM), "receive");
+    starve(1);
+    assert_false(snapshot(20, false));
+    starve(0);
     assert_true(snapshot(20, false));
     EXPECT(node_raft_arrival_end(h.n, &a), "sync+snapshot+0terms install:20 AppResp>2:20");
+    assert_int_equal(NOTE(NODE_APPLIED, 11), 0);
+    assert_true(node__transfer_arrives(h.n) && node__transfer_progresses(h.n));
     assert_false(snapshot(20, false));
     EXPECT(arrive(&a, TERM), "AppResp>2:20");
     assert_int_equal(ticks_until("refuse(another snapshot is being installed)", 2 * T), T);
@@ -317,6 +468,26 @@ static void a_donors_impossible_members_are_fatal(void **state)
            "sync AppResp>2:10 fatal(cannot use the members of a donor's store)");
 }
 
+static void a_repair_outlasts_a_lack_of_memory(void **state)
+{
+    bool failed = true;
+    for (size_t nth = 1; failed; nth++, start_over()) {
+        follow();
+        DO(NOTE(NODE_DAMAGED, START));
+        assert_true(snapshot(START, true));
+        h.disk_stuck = true;
+        starve(nth);
+        (void)outputs();
+        const int rc = node_raft_persisted(h.n, h.seq);
+        failed = h.heap.failure_count > 0;
+        assert_true(rc == 0 || rc == E_NOMEM);
+        starve(0);
+        h.disk_stuck = false;
+        h.apply_stuck = true;
+        assert_non_null(strstr(outputs(), "repair:10"));
+    }
+}
+
 static void only_the_leaders_donation_replaces_the_log(void **state)
 {
     start();
@@ -347,7 +518,8 @@ static void the_floor_waits_for_the_receiver_of_a_snapshot(void **state)
         assert_true(now().floor == 10 && now().first == 11);
         DO((node_raft_snapshot_sent(h.n, 3, true), HEAR(APP_RESP, 3, .index = 11)));
         ticks(1);
-        assert_int_equal(atomic_load(&h.status.needed_from), 11);
+        assert_int_equal(node_wal_kept_from(&h.status, NODE_PLENTY_BYTES), 11);
+        assert_int_equal(node_wal_kept_from(&h.status, NODE_PLENTY_BYTES - 1), 0);
         if (caught_up == 1) DO(ack(3));
         if (caught_up == 0) ticks(298);
         assert_int_equal(now().floor, 10);
@@ -383,9 +555,37 @@ static void a_snapshot_without_memory_is_tried_again(void **state)
         starve(nth);
         h.heap.fail_on = false;
         const bool sent = strcmp(outputs(), "Snap>3:11+1") == 0;
+        assert_true(sent || strstr(said.text, "Snap") == NULL);
         failed = h.heap.failure_count > 0;
         starve(0);
         assert_true(sent || ticks_until("Snap>3:11+1", E) > 0);
+    }
+}
+
+static void two_members_are_sent_snapshots_independently(void **state)
+{
+    h.restored.snapshot.conf.learners[h.restored.snapshot.conf.learner_count++] = 4;
+    lead_with_transfer();
+    EXPECT(HEAR(APP_RESP, 4, .index = START, .reject = true), "Snap>4:11+1");
+    assert_in_range(ticks_until("cancel", 2 * T), T, T + E);
+    DO((node_raft_snapshot_sent(h.n, 3, true), ack(3)));
+    assert_int_equal(ticks_until("cancel", 1), 1);
+    assert_int_equal(h.n->transfers.receiver_count, 1);
+    assert_int_equal(ticks_until("cancel", 1), 1);
+    node_raft_snapshot_sent(h.n, 4, false);
+    assert_int_equal(ticks_until("cancel", 1), 0);
+}
+
+static void a_failure_is_followed_by_one_pause_however_short_a_tick_is(void **state)
+{
+    for (int64_t tick_ns = 1; tick_ns <= TICK_NS; tick_ns *= 100, start_over()) {
+        h.opts.tick_ns = tick_ns;
+        h.opts.timeout_ns = T * tick_ns;
+        lead_with_transfer();
+        node_raft_snapshot_sent(h.n, 3, false);
+        const uint32_t pause = h.n->transfers.receivers[0].pause_ticks;
+        assert_in_range(pause, 2, 4);
+        assert_int_equal(ticks_until("Snap", E), pause);
     }
 }
 
@@ -428,21 +628,32 @@ int main(void)
         CASE(a_joiner_commits_the_first_members_only_with_a_later_entry),
         CASE(a_log_that_ends_before_the_leaders_commit_index_is_fatal),
         CASE(a_diverged_member_only_learns_who_leads),
+        CASE(a_leader_that_has_committed_another_entry_shows_a_fork),
+        CASE(the_bytes_that_wait_for_a_sync_are_counted),
+        CASE(a_start_writes_the_terms_of_the_committed_entries),
+        CASE(a_snapshot_is_refused_if_its_terms_show_a_fork),
+        CASE(the_lineage_needs_the_first_request),
         CASE(applied_entries_stay_up_to_a_size_that_shrinks_with_age),
+        CASE(an_entry_leaves_memory_only_after_its_sync),
+        CASE(entries_are_sent_while_they_are_smaller_than_the_store),
         CASE(a_member_without_followers_keeps_no_applied_entry),
         CASE(a_barrier_raises_the_floor_once_it_is_applied),
         CASE(a_change_takes_effect_after_a_sync_even_if_memory_is_short),
         CASE(a_snapshot_overtakes_a_change),
+        CASE(the_status_says_whether_the_member_is_a_learner),
         CASE(an_impossible_change_is_fatal),
         CASE(an_election_spreads_the_commit_of_a_change),
         CASE(the_slot_is_taken_until_the_snapshot_is_applied),
         CASE(a_snapshot_that_raft_would_ignore_is_refused_at_once),
         CASE(a_donors_store_replaces_a_damaged_one_after_a_sync),
         CASE(a_donors_impossible_members_are_fatal),
+        CASE(a_repair_outlasts_a_lack_of_memory),
         CASE(only_the_leaders_donation_replaces_the_log),
         CASE(the_floor_waits_for_the_receiver_of_a_snapshot),
         CASE(a_transfer_is_canceled_after_silence_or_with_the_leadership),
         CASE(a_snapshot_without_memory_is_tried_again),
+        CASE(two_members_are_sent_snapshots_independently),
+        CASE(a_failure_is_followed_by_one_pause_however_short_a_tick_is),
         CASE(a_donation_runs_for_as_long_as_it_is_asked_for),
     };
     return cmocka_run_group_tests_name("node: log", tests, NULL, NULL);

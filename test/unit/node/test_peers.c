@@ -23,9 +23,10 @@ static void remove_peer(void *arg, uint64_t id)
 
 static struct membership *members_of(struct test_heap *heap, uint64_t member, uint64_t removed)
 {
-    const struct member m = {.id = member};
+    const struct member m[] = {{.id = member}, {.id = member + 4}};
+    const uint64_t gone[] = {removed, removed + 4};
     const struct membership_content content = {
-        .members = &m, .member_count = 1, .removed = &removed, .removed_count = removed != 0};
+        .members = m, .member_count = 2, .removed = gone, .removed_count = removed != 0 ? 2 : 0};
     struct membership *out = NULL;
     assert_int_equal(membership_new(&heap->alloc, &content, &out), 0);
     return out;
@@ -39,7 +40,7 @@ static void a_joiner_keeps_the_urls_that_the_cluster_listed(void **state)
     struct membership *stored = members_of(&heap, 2, 3);
     const struct node_peers peers = {set_peer, remove_peer, NULL, joined};
     node_peers_start(&peers, stored);
-    assert_string_equal(told, "+1+2-3");
+    assert_string_equal(told, "+1+5+2+6-3-7");
     told[0] = '\0';
     node_peers_change(&peers, joined, APPLY_PEER_ADD, 1);
     assert_string_equal(told, "");

@@ -1,4 +1,5 @@
 /* A leader counts the started voters again before it appends a change of members. */
+#include "log_lines.h"
 #include "node/node_reconfig.h"
 #include "node_member.h"
 #include "pb/raftpb.h"
@@ -11,6 +12,8 @@ static struct {
     struct membership *members;
     int error; /* of the last reply */
 } w;
+
+static struct log_lines logged;
 
 /* One letter for each member, from ID 1 on: a started or unstarted voter, or a learner. */
 static void set_members(const char *kinds)
@@ -68,9 +71,11 @@ static int begin(void **state)
                                      .ids = &w.ids,
                                      .status = &w.status,
                                      .alloc = &w.heap.alloc,
+                                     .log = &logged.face,
                                      .members = members};
     memset(&w, 0, sizeof w);
     test_heap_init(&w.heap);
+    log_lines_init(&logged);
     node_ids_init(&w.ids, 1, 0);
     set_members("su");
     assert_int_equal(node_raft_new(&o, &restored, NULL, 0, &w.raft, NULL), 0);
@@ -114,6 +119,7 @@ static void an_overtaken_addition_of_its_own_client_is_refused(void **state)
     rcbuf_unref(request.data);
     assert_int_equal(drain(), 2);
     assert_int_equal(w.error, E_MEMBER_NOT_ENOUGH_STARTED);
+    assert_non_null(strstr(logged.text, "warn: rejected a membership change"));
 }
 
 static void an_overtaken_addition_of_another_member_is_dropped(void **state)
@@ -123,6 +129,18 @@ static void an_overtaken_addition_of_another_member_is_dropped(void **state)
     assert_int_equal(drain(), 2);
     set_members("ss");
     assert_int_equal(drain(), 2);
+}
+
+static void the_writes_around_it_are_appended(void **state)
+{
+    struct raft_entry e = {.type = RAFT_ENTRY_NORMAL};
+    const struct raft_message write = {
+        .type = RAFT_MSG_PROP, .from = 2, .to = 1, .entries = &e, .entry_count = 1};
+    apply_all();
+    assert_int_equal(node_raft_message(w.raft, &write), 0);
+    forward_addition();
+    assert_int_equal(node_raft_message(w.raft, &write), 0);
+    assert_int_equal(drain(), 4);
 }
 
 static void the_leader_first_applies_what_the_proposer_may_know(void **state)
@@ -153,15 +171,20 @@ static void every_change_of_the_voters_is_counted(void **state)
     assert_true(passes("su", PB_REMOVE_NODE, 9));
     assert_true(passes("sul", PB_ADD_NODE, 3));
     assert_false(passes("suul", PB_ADD_NODE, 4));
+    assert_true(passes("suu", PB_ADD_NODE, 1));
+    assert_int_equal(node_recount(w.members, bytes_str("\xff")), 0);
 }
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, begin, end)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {CASE(an_overtaken_addition_of_its_own_client_is_refused),
-                                       CASE(an_overtaken_addition_of_another_member_is_dropped),
-                                       CASE(the_leader_first_applies_what_the_proposer_may_know),
-                                       CASE(every_change_of_the_voters_is_counted)};
+    const struct CMUnitTest tests[] = {
+        CASE(an_overtaken_addition_of_its_own_client_is_refused),
+        CASE(an_overtaken_addition_of_another_member_is_dropped),
+        CASE(the_leader_first_applies_what_the_proposer_may_know),
+        CASE(every_change_of_the_voters_is_counted),
+        CASE(the_writes_around_it_are_appended),
+    };
     return cmocka_run_group_tests_name("node/recount", tests, NULL, NULL);
 }

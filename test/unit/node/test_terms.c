@@ -51,6 +51,7 @@ static void what_is_not_known_agrees(void **state)
     assert_int_equal(fork_of("12a3", "12a3b4c"), 0);
     assert_int_equal(fork_of("12a3_c", "12a3bc"), 0);
     assert_int_equal(fork_of("12_3c", "12a3x"), 0);
+    assert_int_equal(fork_of("12_c", "12a"), 0);
 }
 
 /* Returns its index, 0 if there is none yet, or -1 if that is unknown. */
@@ -70,6 +71,7 @@ static void the_first_request_is_known_only_from_a_whole_log(void **state)
     assert_int_equal(first_request_of("_2a", 0), -1);
     assert_int_equal(first_request_of("12_.3a", 0), -1);
     assert_int_equal(first_request_of("1..2ab3c", 4), -1);
+    assert_int_equal(first_request_of("1..", 0), 0);
 }
 
 /* Sees a part of the log, with entries that are replaced, and with restarts that purge the WAL. */
@@ -120,6 +122,25 @@ static void older_terms_restore_a_purged_request(void **state)
     assert_int_equal(t.v[t.count - 1].last, 8);
 }
 
+static void a_merge_appends_the_newer_terms(void **state)
+{
+    const struct node_terms older = terms_of("12a");
+    struct node_terms t = terms_of("___3b4");
+    node_terms_merge(&t, &older);
+    assert_true(t.count == 4 && t.v[2].first == 4 && t.v[3].first == 6);
+    t = terms_of("__3b");
+    node_terms_merge(&t, &older);
+    assert_int_equal(t.count, 2); /* the terms would overlap */
+}
+
+static void an_entry_that_is_not_the_newest_is_ignored(void **state)
+{
+    struct node_terms t = terms_of("12a3");
+    node_terms_add(&t, 4, 4, BYTES_EMPTY);
+    node_terms_add(&t, 5, 2, BYTES_EMPTY);
+    assert_true(t.count == 3 && t.v[2].last == 4 && t.v[2].unbroken);
+}
+
 static void only_whole_ascending_terms_are_decoded(void **state)
 {
     struct test_heap heap;
@@ -131,6 +152,7 @@ static void only_whole_ascending_terms_are_decoded(void **state)
     node_terms_decode(rcbuf_bytes(data), &read);
     assert_int_equal(node_terms_compare(&read, &t).index, 0);
     assert_int_equal(node_terms_compare(&read, &other).index, 5);
+    assert_false(read.v[2].unbroken);
     node_terms_decode(bytes_of(data->data, data->len - 1), &read);
     assert_int_equal(read.count, 0);
     memcpy(data->data + NODE_TERM_BYTES, data->data, NODE_TERM_BYTES);
@@ -192,6 +214,8 @@ int main(void)
         cmocka_unit_test(only_whole_ascending_terms_are_decoded),
         cmocka_unit_test(terms_that_contradict_themselves_are_not_decoded),
         cmocka_unit_test(the_newest_terms_are_kept_and_can_be_cut),
+        cmocka_unit_test(a_merge_appends_the_newer_terms),
+        cmocka_unit_test(an_entry_that_is_not_the_newest_is_ignored),
     };
     return cmocka_run_group_tests_name("node terms", tests, NULL, NULL);
 }

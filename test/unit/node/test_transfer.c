@@ -216,11 +216,25 @@ static void a_transfer_runs_flat_out_while_nothing_commits(void **state)
     assert_int_equal(node_pace_pause_ns(&p, 1020 * MS, (struct node_syncs){103, 350 * MS, 8}), 0);
 }
 
+static void a_pause_needs_a_usual_sync_and_a_slice_of_work(void **state)
+{
+    for (uint64_t known = 0; known <= 1; known++) {
+        struct node_pace p;
+        node_pace_init(&p, 0, (struct node_syncs){known, known * MS, 1});
+        assert_int_equal(node_pace_pause_ns(&p, 10 * MS - 1, (struct node_syncs){2, 50 * MS, 2}),
+                         0);
+        assert_int_equal(node_pace_pause_ns(&p, 10 * MS, (struct node_syncs){2, 50 * MS, 2}),
+                         known * 30 * MS);
+        assert_int_equal(node_pace_pause_ns(&p, 50 * MS, (struct node_syncs){3, 99 * MS, 3}),
+                         known * 30 * MS);
+    }
+}
+
 static void only_a_learner_waits_for_its_device(void **state)
 {
     const struct raft_conf_state conf = {
         .voters = {1, 2}, .voter_count = 2, .learners = {3}, .learner_count = 1};
-    assert_false(node_pace_by_device(&conf, 2));
+    assert_false(node_pace_by_device(&conf, 1) || node_pace_by_device(&conf, 2));
     assert_true(node_pace_by_device(&conf, 3));
 }
 
@@ -254,6 +268,7 @@ int main(void)
         cmocka_unit_test(a_transfer_runs_flat_out_while_nothing_commits),
         cmocka_unit_test(only_a_learner_waits_for_its_device),
         cmocka_unit_test(a_member_that_returns_gets_short_pauses_again),
+        cmocka_unit_test(a_pause_needs_a_usual_sync_and_a_slice_of_work),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
