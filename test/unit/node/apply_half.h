@@ -8,6 +8,7 @@
 #include "node_member.h"
 
 #include "health/health_int.h"
+#include "health/lineage.h"
 #include "log_lines.h"
 #include "node/node_apply_int.h"
 #include "node/node_repair.h"
@@ -51,7 +52,8 @@ static struct half {
     size_t proposal_count;
     struct membership *asked;
     struct node_store old; /* that an install has replaced */
-    bool crowded, flags[FLAGS];
+    size_t refusals;       /* of memory for the queue of outputs, that are still to come */
+    bool flags[FLAGS];
     char word[128];
     unsigned repeats;
 } h;
@@ -199,20 +201,29 @@ static inline void expect(const char *words, const char *file, int line)
 
 static inline void *resize(void *arg, void *old, size_t old_bytes, size_t new_bytes)
 {
-    if (h.crowded && old == w.apply->out) return NULL;
-    return plain_alloc.resize(arg, old, old_bytes, new_bytes);
+    if (h.refusals == 0 || old != w.apply->out)
+        return plain_alloc.resize(arg, old, old_bytes, new_bytes);
+    h.refusals--;
+    return NULL;
 }
 
-/* Makes a call while the queue of outputs is full, and cannot grow. */
-static inline void crowded(void (*call)(void))
+/* Makes a call while the queue of outputs is full, and fails to grow so many times. */
+static inline void crowded_for(size_t refusals, void (*call)(void))
 {
     take();
     assert_int_equal(node__apply_reserve(w.apply, 1), 0);
-    w.apply->out_at.end = w.apply->out_at.cap;
-    h.crowded = true;
+    struct node__window *queue = &w.apply->out_at;
+    const size_t filled = queue->end = queue->cap;
+    h.refusals = refusals;
     call();
-    h.crowded = false;
-    w.apply->out_at.end = 0;
+    h.refusals = 0;
+    queue->head = filled - 1;
+    node__drop_first(queue);
+}
+
+static inline void crowded(void (*call)(void))
+{
+    crowded_for(SIZE_MAX, call);
 }
 
 static inline bool run(void)
@@ -253,8 +264,15 @@ static inline void pass(int64_t ns)
 
 /* --- the raft half's part --------------------------------------------------------------------- */
 
+static inline void fail_note(void)
+{
+    assert_int_equal(node_apply_note(w.apply, &(struct node_to_apply){.kind = NODE_STOPPING}),
+                     E_NOMEM);
+}
+
 static inline void note(struct node_to_apply n)
 {
+    crowded(fail_note);
     assert_int_equal(node_apply_note(w.apply, &n), 0);
     node_to_apply_deinit(&n, &w.heap.alloc);
 }
@@ -447,7 +465,7 @@ static inline void install(void)
                                           w.leases,
                                           {h.last, h.term, BYTES_EMPTY, w.members, w.alarms, NULL},
                                           ETCD_VERSION_OWN}),
-        h.crowded ? E_NOMEM : 0);
+        h.refusals > 0 ? E_NOMEM : 0);
 }
 
 /* Completes an INSTALL with a store at `h.last`, which has what was committed. */
@@ -470,6 +488,8 @@ static inline void start(void)
     h.opts.apply.leases = w.leases;
     h.opts.run_bytes_max = w.run_bytes_max;
     assert_int_equal(node_apply_new(&h.opts, &store, &w.apply, &(struct errmsg){""}), 0);
+    assert_int_equal(node_ids_next(&w.ids) >> IDS_LOW_BITS, h.opts.apply.member_id);
+    assert_int_equal(health_holding(&w.status.health.lineage.holding).revision, !h.opts.damaged);
     h.last = h.opts.replay_index;
     crowded(tick);
 }
@@ -477,7 +497,6 @@ static inline void start(void)
 static inline int set_up(void **state)
 {
     member_world_init(&w, 1);
-    node_ids_init(&w.ids, 1, 1);
     log_lines_init(&said);
     log_lines_init(&logged);
     plain_alloc = w.heap.alloc;

@@ -209,7 +209,7 @@ static void test_unfinished_requests_may_grow_only_while_there_is_memory(void **
     a.memory_used = LIMIT;
     assert_true(node_admit_unfinished(&a, &first, 6) && node_admit_unfinished(&a, &first, 1));
     assert_true(node_admit_unfinished(&a, &first, 0) && node_admit_unfinished(&a, &second, 0));
-    assert_true(node_admit_unfinished(&a, &first, buffer));
+    assert_true(node_admit_unfinished(&a, &first, 9) && node_admit_unfinished(&a, &first, buffer));
     assert_false(node_admit_unfinished(&a, &second, 1));
 }
 

@@ -1,8 +1,6 @@
 /* When the apply half commits, compacts, snapshots, defragments and replaces its store. */
 #include "apply_half.h"
 
-#include "health/lineage.h"
-
 enum { KIB = 1024, MIB = 1024 * KIB, NO_LEASE = 99 };
 
 /* --- commits ---------------------------------------------------------------------------------- */
@@ -82,8 +80,9 @@ static void test_rests_bursts_and_trickles_have_exact_bounds(void **state)
     AFTER(TICK, "commit=19");
     DO((committed(), pass(5 * SECOND - TICK), put(0)), "");
     AFTER(TICK, "commit=20");
-    DO((committed(), set_alarm(2, ALARM_CORRUPT, false)), "alarms");
-    AFTER(TICK, "commit=21");
+    DO((committed(), hand(2, RAFT_ENTRY_NORMAL, put_of_size(32 * KIB, "k", NO_LEASE))), "");
+    DO((pass(TICK), set_alarm(2, ALARM_CORRUPT, false)), "alarms");
+    AFTER(TICK, "commit=23");
 }
 
 static void test_no_commit_and_no_change_of_members_precedes_the_sync(void **state)
@@ -101,6 +100,28 @@ static void test_no_commit_and_no_change_of_members_precedes_the_sync(void **sta
     DO(change(PB_REMOVE_NODE, 3), "");
     DO(NOTE(NODE_SYNCED, 12), "switch=12");
     DO((switched(), put(0), work(), flush()), "members peer ack=13");
+}
+
+static void test_half_a_run_is_committed_at_once(void **state)
+{
+    w.run_bytes_max = MIB;
+    DO((start(), put(MIB / 4)), "");
+    DO(put(MIB / 4), "commit=12");
+}
+
+static void test_sixteen_megabytes_are_applied_before_their_sync(void **state)
+{
+    const size_t quarter = 4 * MIB - sizeof(struct raft_entry);
+    start();
+    h.unsynced = true;
+    hand(8, RAFT_ENTRY_NORMAL, put_of_size(quarter, "k", NO_LEASE));
+    empty(1);
+    static const raft_index ROWS[][2] = {{10, 14}, {11, 14}, {13, 14}, {14, 18}, {18, 19}};
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        NOTE(NODE_SYNCED, ROWS[i][0]);
+        work();
+        assert_int_equal(w.status.applied, ROWS[i][1]);
+    }
 }
 
 /* --- snapshots -------------------------------------------------------------------------------- */
@@ -124,6 +145,12 @@ static void test_snapshots_follow_the_count_and_the_wishes(void **state)
     ALONE((committed(), snapshot_done(true)), "snapshot=33");
     DO(0, "floor=11");
     DO((snapshot_done(true), empty(1)), "floor=17");
+}
+
+static void test_no_snapshot_is_taken_below_the_newest_one(void **state)
+{
+    h.opts.snapshot_index = 12;
+    DO((start(), empty(1)), "");
 }
 
 static void test_a_snapshot_follows_64_megabytes(void **state)
@@ -201,7 +228,8 @@ static void test_a_defragmentation_waits_only_for_what_was_committed_before(void
     DO((member_compact(&w), committed()), "commit=portion");
     DO(committed(), "c:ok+ defragment");
     DO(0, "compact");
-    DO((member_compact(&w), defragment('b', false)), "");
+    DO((member_compact(&w), defragment('b', true)), "b:E_CANCELED");
+    DO(defragment('b', false), "");
     DO(member_defragmented(&w, 0), "a:ok commit=portion");
     DO(committed(), "d:ok+ defragment -awaited");
     w.status.commit++;
@@ -237,6 +265,94 @@ static void test_a_stop_commits_and_begins_nothing_else(void **state)
     DO(pass(TICK), "");
 }
 
+static void test_a_request_in_place_of_an_automatic_one_waits_for_the_compaction(void **state)
+{
+    start();
+    begin_compaction();
+    DO((member_compact(&w), take(), committed()), "commit=portion c:ok+ -awaited");
+    DO((compact(4), work(), defragment('a', true)), "commit=15");
+    DO(defragment('b', false), "a:E_CANCELED +awaited");
+}
+
+static void test_the_index_is_pruned_in_slices_without_a_pause(void **state)
+{
+    h.budget = 1;
+    start();
+    for (char key[] = "a"; key[0] <= 'z'; key[0]++)
+        submit(put_of_size(0, key, LEASE_NONE));
+    DO((put(0), put(0), await('c'), compact(29)), "commit=39 +awaited");
+    DO(committed(), "compact");
+    DO((member_compact(&w), take(), committed()), "commit=portion c:ok+ -awaited");
+}
+
+static void test_a_reader_holds_a_compaction_back_for_a_minute_also_in_a_new_store(void **state)
+{
+    struct mvcc_view reader;
+    DO((start(), NOTE(NODE_INSTALL, h.last = 20)), "install");
+    DO((installed(), put(0), put(0)), "members alarms");
+    assert_int_equal(mvcc_view_open(w.mvcc, 2, &reader), 0);
+    DO((compact(3), work(), committed(), pass(READ_PIN_MAX_MS * MS - TICK)), "commit=23");
+    DO(pass(2 * TICK), "compact");
+    mvcc_view_close(&reader);
+}
+
+/* The teardown checks the memory. */
+static void test_the_half_can_be_freed_with_any_work_pending(void **state)
+{
+    for (int held = 0; held < 2; held++, restart()) {
+        h.opts.snapshot_count = held ? 9 : 2;
+        DO((start(), put(0), compact(2), work(), committed()), "commit=12 compact");
+        h.unsynced = held;
+        DO((put(0), work(), member_compact(&w)), held ? "" : "commit=13");
+    }
+    DO((start(), node_apply_snapshot_soon(w.apply, 11), empty(1)), "commit=11");
+    set_alarm(2, ALARM_NOSPACE, false);
+    committed();
+    run_all();
+    assert_int_equal(w.apply->out_at.end, 3);
+}
+
+/* --- the quota -------------------------------------------------------------------------------- */
+
+static void set_store(uint64_t bytes)
+{
+    w.store_bytes = bytes;
+    apply_set_store_bytes(node_apply_core(w.apply), bytes);
+}
+
+static void test_the_runs_may_take_half_of_what_is_left_of_the_quota(void **state)
+{
+    for (int row = 0; row < 4; row++, restart()) {
+        h.opts.apply.quota_bytes = row == 3 ? -1 : 0;
+        DO((start(), put(0)), "");
+        const uint64_t left = row == 2 ? 0 : 2 * (mvcc_run_bytes(w.mvcc) + KIB);
+        set_store(APPLY_QUOTA_BYTES_DEFAULT - left);
+        submit(put_of_size(KIB + (row > 0), "k", NO_LEASE));
+        work();
+        assert_int_equal(w.status.applied, row == 1 ? 11 : 12);
+        assert_int_equal(w.commit_waits, row == 1);
+    }
+}
+
+/* The backlog begins at 60 of 100 parts, so it may take a quarter of the other 40. */
+static void test_a_backlog_keeps_its_bound_until_the_next_compaction_begins(void **state)
+{
+    for (int stops = 0; stops < 2; stops++, restart()) {
+        h.opts.apply.quota_bytes = 100 * MIB;
+        w.status.health.leader_commit = 99;
+        DO((start(), set_store(60 * MIB), put(0)), "");
+        DO((set_store(50 * MIB), put(0)), "");
+        DO((set_store(68 * MIB), compact(2), empty(1), work(), committed()), "commit=13 compact");
+        DO((set_store(50 * MIB), empty(1), work(), set_store(69 * MIB), await('a'), put(0)),
+           "a:ok+");
+        DO((set_store(71 * MIB), await('b'), put(0)), "commit=16 +awaited");
+        DO((committed(), member_compact(&w)), "commit=portion");
+        if (stops) DO(NOTE(NODE_STOPPING), "b:E_STOPPED -awaited");
+        DO(committed(), stops ? "stopped" : "b:ok+ -awaited");
+        assert_false(apply_quota_has_room(node_apply_core(w.apply), 30 * MIB));
+    }
+}
+
 /* --- installs --------------------------------------------------------------------------------- */
 
 static void receive(raft_index index)
@@ -246,7 +362,7 @@ static void receive(raft_index index)
 
 static void test_an_install_waits_for_the_work_on_the_old_store_and_drops_the_rest(void **state)
 {
-    h.opts.snapshot_count = h.opts.commit_limit = 6;
+    h.opts.snapshot_count = 6;
     start();
     DO(defragment('a', false), "defragment");
     begin_compaction();
@@ -258,23 +374,35 @@ static void test_an_install_waits_for_the_work_on_the_old_store_and_drops_the_re
     DO(installed(), "members alarms compact r:ok +awaited -disks");
     assert_int_equal(node_apply_deadline(w.apply), INT64_MAX);
     assert_int_equal(health_holding(&w.status.health.lineage.holding).revision, 4);
-    DO(member_compact(&w), "commit=portion");
+    ALONE(member_compact(&w), "commit=portion");
     DO(committed(), "c:ok+ -awaited");
+}
+
+static void test_nothing_of_the_old_store_outlasts_an_install(void **state)
+{
+    struct mvcc_digest digest;
+    h.opts.commit_limit = 6;
+    DO((start(), set_alarm(2, ALARM_NOSPACE, true), empty(1), await('c'), compact(1)),
+       "alarms commit=13 +awaited +disks");
+    assert_true(health__sample_get(&w.status.health, 13, &digest));
+    DO((committed(), work(), member_compact(&w)), "compact commit=portion");
+    DO((set_version("3.6.0"), receive(30)), "members barrier=14");
+    DO((committed(), defragment('d', false)), "install -awaited");
+    w.status.health.lineage.holding.revision = 99;
+    DO(installed(), "members alarms c:ok+ defragment -disks");
+    assert_int_equal(health_holding(&w.status.health.lineage.holding).revision, 1);
+    assert_true(health__sample_get(&w.status.health, 30, &digest));
     DO(empty(5), "");
     DO(empty(1), "commit=36");
 }
 
-static void test_an_install_ends_what_the_old_store_owed(void **state)
+static void test_no_storage_version_is_written_during_an_install_or_a_stop(void **state)
 {
-    struct mvcc_digest digest;
-    start();
-    DO((put(0), await('c'), compact(2), set_version("3.6.0")),
-       "commit=12 members barrier=13 +awaited");
-    DO(receive(30), "");
-    DO((committed(), NOTE(NODE_STOPPING)), "install c:ok+");
-    assert_false(health__sample_get(&w.status.health, 30, &digest));
-    DO(installed(), "members alarms stopped -awaited");
-    assert_true(health__sample_get(&w.status.health, 30, &digest));
+    h.opts.storage_version = 0;
+    DO((start(), receive(30)), "install");
+    DO(NOTE(NODE_STOPPING), "");
+    h.version = "3.6.0";
+    DO(installed(), "members alarms stopped");
 }
 
 /* --- damage ----------------------------------------------------------------------------------- */
@@ -320,6 +448,11 @@ static void test_a_snapshot_repairs_a_halted_member(void **state)
     assert_int_equal(w.status.applied, 31);
 }
 
+static void stay_damaged(void)
+{
+    assert_false(node_apply_intact(w.apply));
+}
+
 static void test_without_a_donor_it_goes_on_until_it_is_halted_or_intact(void **state)
 {
     start();
@@ -329,6 +462,7 @@ static void test_without_a_donor_it_goes_on_until_it_is_halted_or_intact(void **
     assert_true(lease_is_primary(w.leases));
     DO(NOTE(NODE_HALT), "damaged=13");
     DO(NOTE(NODE_GO_ON), "");
+    crowded(stay_damaged);
     DO(assert_true(node_apply_intact(w.apply)), "repaired -damage");
     node_apply_damaged(w.apply);
     DO(assert_true(node_apply_intact(w.apply)), "");
@@ -350,6 +484,7 @@ static void test_a_sole_voter_gives_up_a_damaged_compaction_and_ends_at_a_damage
     DO((committed(), put(0), work(), flush()), "commit=16");
     DO((await('a'), fail_commit(), put(0), pass(TIMEOUT)), "fatal");
     assert_string_equal(w.fatal, "why");
+    assert_int_equal(w.apply->store, NODE__STORE_UNWRITABLE);
 }
 
 static void test_a_new_store_ends_a_stuck_compaction(void **state)
@@ -379,9 +514,10 @@ static void test_an_entry_that_meets_damage_is_abandoned_and_others_are_finished
     DO(switched(), "members peer damaged=12 ack=12");
     DO(NOTE(NODE_GO_ON), "");
     w.store.face.get = lose_rows;
+    await('a');
     DO(submit(PACK(.put = NEW(Etcdserverpb__PutRequest, etcdserverpb__put_request,
                               pb_binary(bytes_str("k")), .ignore_value = true))),
-       "damaged=13-unusable-abandoned");
+       "damaged=13-unusable-abandoned a:E_TIMEOUT");
 }
 
 static void test_a_snapshots_store_may_be_ahead_within_the_terms(void **state)
@@ -411,7 +547,10 @@ int main(void)
         CASE(test_only_the_first_entry_of_a_sole_founder_waits_longer),
         CASE(test_rests_bursts_and_trickles_have_exact_bounds),
         CASE(test_no_commit_and_no_change_of_members_precedes_the_sync),
+        CASE(test_half_a_run_is_committed_at_once),
+        CASE(test_sixteen_megabytes_are_applied_before_their_sync),
         CASE(test_snapshots_follow_the_count_and_the_wishes),
+        CASE(test_no_snapshot_is_taken_below_the_newest_one),
         CASE(test_a_snapshot_follows_64_megabytes),
         CASE(test_an_empty_log_gets_the_store_100_entries_after_the_catch_up_entries),
         CASE(test_a_snapshot_that_is_owed_precedes_the_lower_storage_version),
@@ -419,8 +558,15 @@ int main(void)
         CASE(test_a_defragmentation_waits_only_for_what_was_committed_before),
         CASE(test_an_automatic_defragmentation_is_canceled_once),
         CASE(test_a_stop_commits_and_begins_nothing_else),
+        CASE(test_a_request_in_place_of_an_automatic_one_waits_for_the_compaction),
+        CASE(test_the_index_is_pruned_in_slices_without_a_pause),
+        CASE(test_a_reader_holds_a_compaction_back_for_a_minute_also_in_a_new_store),
+        CASE(test_the_half_can_be_freed_with_any_work_pending),
+        CASE(test_the_runs_may_take_half_of_what_is_left_of_the_quota),
+        CASE(test_a_backlog_keeps_its_bound_until_the_next_compaction_begins),
         CASE(test_an_install_waits_for_the_work_on_the_old_store_and_drops_the_rest),
-        CASE(test_an_install_ends_what_the_old_store_owed),
+        CASE(test_nothing_of_the_old_store_outlasts_an_install),
+        CASE(test_no_storage_version_is_written_during_an_install_or_a_stop),
         CASE(test_a_halt_refuses_everything_until_a_donors_store_is_in_place),
         CASE(test_a_snapshot_repairs_a_halted_member),
         CASE(test_without_a_donor_it_goes_on_until_it_is_halted_or_intact),

@@ -26,6 +26,22 @@ static void test_it_publishes_until_that_is_applied_and_is_ready_after_a_commit(
     DO(pass(2 * ELECTION), "");
 }
 
+static void test_an_own_request_that_finds_no_memory_is_made_at_the_next_tick(void **state)
+{
+    for (size_t nth = 1; nth < 12; nth++, restart()) {
+        h.opts.ready = false;
+        h.opts.name = bytes_str("name");
+        start();
+        NOTE(NODE_NO_SPACE);
+        w.heap.fail_at = w.heap.allocation_count + nth;
+        tick();
+        w.heap.fail_at = 0;
+        tick();
+        take();
+        assert_int_equal(h.proposal_count, 2);
+    }
+}
+
 static void test_the_first_version_hurries_the_first_commit(void **state)
 {
     h.opts.ready = false;
@@ -55,6 +71,9 @@ static void test_alarms_are_the_disks_only_while_nothing_else_has_asked_for_one(
     DO((set_alarm(1, ALARM_NOSPACE, true), set_alarm(3, ALARM_NOSPACE, true)), "alarms");
     DO(set_alarm(3, ALARM_NOSPACE, false), "-disks");
     DO(set_alarm(4, ALARM_NOSPACE, true), "alarms");
+    restart();
+    DO((start(), set_alarm(1, ALARM_NOSPACE, true)), "alarms +disk");
+    DO(set_alarm(1, ALARM_NOSPACE, false), "-disk");
 }
 
 static void test_the_leader_clears_the_alarms_that_nobody_else_can(void **state)
@@ -77,25 +96,22 @@ static void test_a_member_has_three_election_timeouts_to_report_on_its_alarm(voi
     for (int late_ns = 0; late_ns < 2; late_ns++, restart()) {
         w.status.health.peers[0] = (struct health_peer_status){.id = 2, .left_alarm = true};
         start();
-        DO((pass(CHECK), set_alarm(2, ALARM_NOSPACE, true), lead()), "alarms +disks");
-        w.now_ns += 1;
-        DO((pass(TICK), set_alarm(3, ALARM_NOSPACE, true), work()), "alarms");
-        DO((pass(CHECK - 3 * ELECTION - 2 * TICK - 1), set_alarm(3, ALARM_NOSPACE, true)), "");
-        DO((w.now_ns += late_ns, pass(TICK), pass(3 * ELECTION - late_ns)),
-           late_ns ? "" : "clear=2@3");
+        DO((set_alarm(2, ALARM_NOSPACE, true), lead()), "alarms +disks");
+        DO((pass(CHECK - 3 * ELECTION - TICK + late_ns), set_alarm(1, ALARM_NOSPACE, false)),
+           "alarms");
+        DO(pass(TICK + 3 * ELECTION - late_ns), late_ns ? "" : "clear=2@3");
     }
 }
 
-static void report(etcd_version second, etcd_version third)
+static void report(etcd_version first, etcd_version third)
 {
-    node_apply_versions(w.apply, h.asked, (etcd_version[]){1, second, third});
+    node_apply_versions(w.apply, h.asked, (etcd_version[]){first, 1, third});
     membership_unref(h.asked);
     h.asked = NULL;
 }
 
-static void set_downgrade(void)
+static void set_downgrade(char *target)
 {
-    static char target[] = "3.6.0";
     submit(PACK(.downgrade_info_set = NEW(Membershippb__DowngradeInfoSetRequest,
                                           membershippb__downgrade_info_set_request, true, target)));
 }
@@ -104,6 +120,7 @@ static void test_the_leader_asks_for_versions_until_they_are_settled(void **stat
 {
     h.version = "";
     h.opts.storage_version = 0;
+    h.opts.apply.member_id = 2;
     DO((start(), lead()), "ask-versions");
     DO(report(V(7), 0), "version=3.0.0@3");
     AFTER(CHECK, "ask-versions");
@@ -118,15 +135,23 @@ static void test_the_leader_asks_for_versions_until_they_are_settled(void **stat
     DO((report(V(7), V(7)), pass(1)), "ask-versions");
     DO(report(V(7), V(7)), "version=3.7.0@5");
     DO((set_version("3.7.0"), pass(2 * CHECK)), "members storage=7");
-    DO(set_downgrade(), "members");
+    DO(set_downgrade((char[]){"3.6.0"}), "members");
     AFTER(CHECK, "ask-versions");
     DO(report(V(7), V(7)), "version=3.6.0@5");
+    DO((pass(CHECK), report(V(7), V(7))), "ask-versions version=3.6.0@5");
+    DO((set_downgrade((char[]){"3.7.0"}), work(), pass(CHECK - 1)), "members");
+    w.now_ns++;
+    DO(crowded(tick), "");
+    AFTER(CHECK, "ask-versions");
+    DO(report(V(7), V(7)), "downgrade=0@5");
+    assert_non_null(strstr(logged.text, "info: the cluster has been downgraded"));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(test_it_publishes_until_that_is_applied_and_is_ready_after_a_commit),
+        CASE(test_an_own_request_that_finds_no_memory_is_made_at_the_next_tick),
         CASE(test_the_first_version_hurries_the_first_commit),
         CASE(test_a_full_disk_raises_its_alarm_once),
         CASE(test_alarms_are_the_disks_only_while_nothing_else_has_asked_for_one),

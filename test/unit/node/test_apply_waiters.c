@@ -128,6 +128,60 @@ static void test_the_peers_judge_a_learner_wherever_the_flag_could_mislead(void 
     }
 }
 
+static void test_stopped_is_the_last_output_also_when_memory_is_short(void **state)
+{
+    for (size_t i = 0; i < 24; i++, restart()) {
+        start();
+        (void)(i % 2 ? await('a') : read_at('a', 99));
+        DO((NOTE(NODE_STOPPING), crowded_for(i / 2, run_all)), "a:E_STOPPED stopped");
+    }
+}
+
+static void test_a_run_tells_whether_more_can_be_done_now(void **state)
+{
+    h.budget = 1;
+    start();
+    hand(2, RAFT_ENTRY_NORMAL, put_of_size(0, "k", LEASE_NONE));
+    while (run())
+        assert_true(w.status.applied < 12);
+    assert_int_equal(w.status.applied, 12);
+    change(PB_REMOVE_NODE, 3);
+    h.budget = 9;
+    assert_false(run());
+}
+
+static void test_a_new_member_with_the_same_prefix_changes_the_request_ids(void **state)
+{
+    DO((start(), change(PB_ADD_NODE, 0x10001), work(), switched()),
+       "switch=11 members peer ack=11");
+    assert_int_equal(node_ids_next(&w.ids) >> IDS_LOW_BITS, 0);
+}
+
+static void test_no_learner_is_judged_twice_or_without_memory(void **state)
+{
+    h.members = "vl";
+    h.opts.replay_index = 9;
+    DO((start(), change(PB_ADD_LEARNER_NODE, 7)), "ack=10");
+    change(PB_ADD_LEARNER_NODE, 7);
+    w.heap.fail_at = w.heap.allocation_count + 1;
+    ALONE(run(), "");
+    DO(0, "ask-learner");
+}
+
+static void test_a_queue_reuses_its_front_before_it_grows(void **state)
+{
+    struct node__window at = {0};
+    void *items = NULL;
+    start();
+    assert_int_equal(node__reserve(&w.heap.alloc, &items, &at, 16, 1), 0);
+    memcpy(items, "abcdefghijklmnop", at.end = 16);
+    node__drop_first(&at);
+    assert_int_equal(node__reserve(&w.heap.alloc, &items, &at, 1, 1), 0);
+    assert_true(at.head == 0 && at.end == 15 && at.cap == 16);
+    assert_memory_equal(items, "bcdefghijklmnop", 15);
+    alloc_free(&w.heap.alloc, items, at.cap);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +193,11 @@ int main(void)
         CASE(test_a_write_beyond_the_quota_is_answered_after_its_alarm),
         CASE(test_a_waiter_that_finds_no_memory_is_answered_at_once),
         CASE(test_the_peers_judge_a_learner_wherever_the_flag_could_mislead),
+        CASE(test_stopped_is_the_last_output_also_when_memory_is_short),
+        CASE(test_a_run_tells_whether_more_can_be_done_now),
+        CASE(test_a_new_member_with_the_same_prefix_changes_the_request_ids),
+        CASE(test_no_learner_is_judged_twice_or_without_memory),
+        CASE(test_a_queue_reuses_its_front_before_it_grows),
     };
     return cmocka_run_group_tests_name("node: apply half, waiters", tests, NULL, NULL);
 }

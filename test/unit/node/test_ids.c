@@ -3,20 +3,19 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include <cmocka.h>
 
 #include "node/node.h"
 #include "test_heap.h"
 
-enum { COUNT = 5, LEASE_PREFIX_MASK = 0x7fff };
+enum { COUNT = 6, LEASE_PREFIX_MASK = 0x7fff };
 
 /* The first three share a prefix, the third only in lease IDs. Each would next try the fourth's. */
-static const struct member MEMBERS[COUNT] = {{.id = 0x100071234},
-                                             {.id = 0x200071234},
-                                             {.id = 0x300079234},
-                                             {.id = 0x400000007},
-                                             {.id = 0x50000abcd}};
+static const struct member MEMBERS[COUNT] = {{.id = 0x100071234}, {.id = 0x200071234},
+                                             {.id = 0x300079234}, {.id = 0x400000007},
+                                             {.id = 0x50000abcd}, {.id = 0x2}};
 
 /* Returns the prefix of the member's IDs, once it knows all members. */
 static uint64_t prefix_of(uint64_t self)
@@ -55,11 +54,32 @@ static void an_ordinary_member_has_upstreams_prefix(void **state)
     assert_int_equal(prefix_of(MEMBERS[4].id), 0xabcd);
 }
 
+/* Members of different releases must compute the same assignment. */
+static void members_that_share_a_prefix_take_the_next_free_ones_in_order(void **state)
+{
+    for (size_t i = 0; i < 3; i++)
+        assert_int_equal(prefix_of(MEMBERS[i].id), 8 + i);
+}
+
+static void an_id_has_upstreams_layout_and_is_known_once_it_is_given(void **state)
+{
+    struct node_ids ids;
+    memset(&ids, 0xff, sizeof ids);
+    node_ids_init(&ids, 0x12345678, 0x7abcdef0123);
+    const uint64_t id = node_ids_next(&ids);
+    assert_int_equal(id, 0x5678abcdef012301);
+    assert_true(node_ids_gave(&ids, id));
+    assert_false(node_ids_gave(&ids, id - 1) || node_ids_gave(&ids, id + 1));
+    assert_false(node_ids_gave(&ids, id ^ UINT64_C(1) << IDS_LOW_BITS));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_prefix_differs_from_that_of_each_other_member),
         cmocka_unit_test(an_ordinary_member_has_upstreams_prefix),
+        cmocka_unit_test(members_that_share_a_prefix_take_the_next_free_ones_in_order),
+        cmocka_unit_test(an_id_has_upstreams_layout_and_is_known_once_it_is_given),
     };
     return cmocka_run_group_tests_name("node/ids", tests, NULL, NULL);
 }

@@ -51,6 +51,7 @@ static void test_each_entry_is_told_once_and_own_ones_unless_they_are_audited(vo
     w.observer = &OBSERVER;
     assert_int_equal(member_up(&w, &(struct errmsg){""}), 0);
     member_recover(&w);
+    assert_non_null(strstr(said.text, "cluster_version_set in"));
     log_lines_init(&said);
     (void)member_put(&w, 0);
     member_put(&w, 0)->waiter.audited = true;

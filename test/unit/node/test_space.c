@@ -110,6 +110,16 @@ static void each_bound_of_a_full_disk_is_exact(void **state)
     f.wal_room--;
     assert_true(node_space_frugal(&f, SEGMENT, false));
     assert_false(node_space_frugal(&f, 21 * NODE_MIB, false));
+    f = one_disk(1, 60);
+    assert_true(node_space_frugal(&f, SEGMENT, false));
+    f.store_free++;
+    assert_false(node_space_frugal(&f, SEGMENT, false));
+    f = one_disk(513, 600);
+    assert_false(node_space_frugal(&f, SEGMENT, true));
+    f = one_disk(81, 0);
+    assert_true(node_space_ample(&f));
+    assert_true(
+        node_disk_alarm_may_end(&(struct health_status){.disk_alarm = true}, NODE_BALLAST_BYTES));
 }
 
 static void free_pages_count_by_half_and_keys_need_their_tombstones(void **state)

@@ -86,8 +86,11 @@ static void the_periodic_check_blames_the_member_that_cannot_be_right(void **sta
         assert_int_equal(node_periodic_verdict(&own, &later, cases[i].peers, 2, 3, blamed), 1);
         assert_int_equal(blamed[0], cases[i].blamed);
     }
-    assert_int_equal(node_periodic_verdict(&own, &changed, fine, 2, 3, blamed), 1);
+    assert_int_equal(node_periodic_verdict(&own, &changed, NULL, 0, 3, blamed), 1);
     assert_int_equal(blamed[0], 1);
+    const struct mvcc_hash_answer sound[] = {own.answer, {8, 4, 10, 10, 8}, {8, 3, 11, 11, 8}};
+    for (size_t i = 0; i < 3; i++)
+        assert_int_equal(node_periodic_verdict(&own, &sound[i], NULL, 0, 3, blamed), 0);
 }
 
 static void the_compaction_check_blames_the_minority(void **state)
@@ -145,6 +148,7 @@ static void only_a_majority_of_hashes_confirms_a_store(void **state)
     assert_int_equal(node_hash_agreement(&own, peers, 2, false), NODE_HASH_DIFFERS);
     assert_int_equal(node_hash_agreement(&own, peers, 2, true), NODE_HASH_DIFFERS);
     assert_int_equal(node_hash_agreement(&own, peers, 3, false), NODE_HASH_AGREES);
+    assert_int_equal(node_hash_agreement(&own, peers + 2, 1, false), NODE_HASH_AGREES);
 }
 
 int main(void)
