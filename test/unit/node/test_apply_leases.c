@@ -296,9 +296,8 @@ static void test_only_a_full_scan_at_the_quick_pace_is_followed_by_another_at_on
         w.status.health.quick_voters = row > 0;
         h.opts.expired_per_scan = row < 2 ? 1 : 2;
         lead_with(1, 1);
-        DO((tick(), pass(1)), "");
-        assert_int_equal(lease_grant(w.leases, 2, 1, w.now_ns, &(int64_t){0}), 0);
-        AFTER(SECOND - 1, "revoke@3");
+        assert_int_equal(lease_grant(w.leases, 2, 1, w.now_ns + 1, &(int64_t){0}), 0);
+        DO((tick(), pass(SECOND)), "revoke@3");
         DO((pass(1), accept_proposals(1)), row == 1 ? "revoke@3" : "");
     }
 }
