@@ -79,12 +79,12 @@ void watch__take_batch(struct watch_group *g, struct watch_batch *b)
 int watch__group_add(struct watch_group *g, struct watch_watcher *w)
 {
     ASSERT(w->group == NULL);
+    ASSERT(list_empty(&w->link));
     int rc = watch__index_add(&g->index, w);
     if (rc < 0) return rc;
     unsift(g, w);
     g->stream = g->count == 0 || g->stream == w->stream ? w->stream : NULL;
     w->group = g;
-    list_remove(&w->link);
     list_push_back(&g->watchers, &w->link);
     g->count++;
     watch__set_place(w, g == &w->stream->shard->live ? WATCH_LIVE : WATCH_SWEEP);

@@ -227,7 +227,7 @@ void watch_stream_open(struct watch_stream *st, struct watch_shard *s)
 void watch_stream_close(struct watch_stream *st)
 {
     ASSERT(st->watcher_count == 0 && st->behind_count == 0 && st->future_count == 0);
-    list_remove(&st->asking);
+    ASSERT(list_empty(&st->asking));
 }
 
 void watch_stream_wake(struct watch_stream *st)
