@@ -80,6 +80,14 @@ static void audit_ring(const struct watch_shard *s)
     assert_true(bytes <= s->opts.ring_bytes_max || s->ring.count == 1);
 }
 
+static void audit_pin(const struct watch_shard *s, const struct watch_group *g)
+{
+    struct mvcc_hold needed = {0};
+    assert_int_equal(mvcc_hold_keep(s->mvcc, g->pos - 1, &needed), 0);
+    assert_true(s->hold.pin->value <= needed.pin->value);
+    mvcc_hold_close(&needed);
+}
+
 static void audit_stream(const struct model *m, const struct watch_stream *st)
 {
     size_t counted = 0;
@@ -109,6 +117,7 @@ static void audit_shard(const struct model *m, const struct watch_shard *s, stru
         if (s->lanes.at[i] == NULL) continue;
         assert_int_equal(s->lanes.at[i]->live, i < WATCH_LIVE_LANES);
         assert_int_equal(s->lanes.at[i]->reader, WATCH_READER_LANE + i);
+        if (i < WATCH_LIVE_LANES && s->hold.pin != NULL) audit_pin(s, s->lanes.at[i]);
         audit_group(m, s->lanes.at[i], t);
         lanes++;
     }

@@ -309,6 +309,7 @@ static void another_shard_continues_when_the_maker_has_lost_its_watchers(void **
     watch_remove(&threads[0].watcher);
     assert_int_equal(watch_shard_step(threads[0].shard), 0);
     assert_null(live(0)->builder.batch);
+    assert_null(live(0)->large[WATCH_LARGE_BATCH]);
     assert_int_equal(watch_add(&threads[0].watcher, &threads[0].stream, &current), 0);
     threads[0].due = 0;
     run_in_turns();

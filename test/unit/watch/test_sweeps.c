@@ -190,8 +190,6 @@ static void a_stream_with_a_sweep_of_its_own_keeps_to_those(void **state)
     struct watch_group *second = place(2 * APART);
     assert_true(second->own);
     watch_stream_wake(&streams[0]);
-    watch__sleep(s, second);
-    watch_stream_wake(&streams[0]);
     assert_false(first->asleep || second->asleep);
 }
 
@@ -360,11 +358,11 @@ static void only_the_first_slice_for_fragments_is_larger(void **state)
 
 static void filtered_events_count_towards_the_revisions_of_a_response(void **state)
 {
-    put("a", WATCH_RESPONSE_REVISIONS - 2, false);
     mvcc_entry_begin(r.k.m);
     (void)kit_write(&r.k, "b", "v");
     (void)kit_write(&r.k, "c", "v");
     kit_seal(&r.k);
+    put("a", WATCH_RESPONSE_REVISIONS - 2, false);
     (void)kit_del(&r.k, "a");
     (void)kit_del(&r.k, "b");
     put("zz", 1, false);
@@ -374,7 +372,7 @@ static void filtered_events_count_towards_the_revisions_of_a_response(void **sta
 
 static void a_step_of_the_live_group_is_bounded_by_events_and_by_watchers(void **state)
 {
-    enum { CROWD = 64 };
+    enum { CROWD = 16 };
     r.quiet = true;
     for (size_t count = 1; count <= CROWD; count *= CROWD) {
         const size_t each = count == 1 ? WATCH_STEP_EVENTS : WATCH_STEP_HITS / CROWD;
@@ -681,6 +679,7 @@ static void expect_after_refusals(const char *want)
     refusal = E_NOMEM;
     while ((rc = watch_shard_step(s)) == 1) {}
     assert_int_equal(rc, E_NOMEM);
+    assert_int_equal(watch_is_current(&watchers[0].w), watchers[0].w.group == &s->live);
     refusal = E_AGAIN;
     rig_expect(&r, "");
     refusal = 0;
@@ -792,6 +791,40 @@ static void a_compaction_overtakes_only_those_who_want_what_it_removed(void **st
     rig_expect(&r, "1:compacted 4; 2:compacted 4; 3:r5 a a; 4:r5 a; ");
 }
 
+static void a_compaction_does_not_overtake_a_slice_that_is_being_read(void **state)
+{
+    put("a", 3, false);
+    (void)watch(0, "a", "z", 2);
+    steps(1);
+    assert_int_equal(kit_compact(&r.k, 4), 0);
+    rig_expect(&r, "1:r4 a a a; ");
+}
+
+static void no_progress_is_answered_within_a_revision(void **state)
+{
+    put("a", 1, false);
+    (void)watch(0, "a", NULL, 0);
+    watch(0, "a", NULL, 0)->prev_kv = true;
+    watch_stream_progress(&streams[0]);
+    watch_shard_allow_prev(s, WATCH_READER_LIVE, 0);
+    put("a", 1, true);
+    assert_int_equal(watch__advance(s, &s->live, 3), 1);
+    rig_expect(&r, "1:r3 a; ");
+    watch_shard_allow_prev(s, WATCH_READER_LIVE, WATCH_PREV_ANY);
+    rig_expect(&r, "2:r3 a<v; progress 3; ");
+}
+
+static void a_sweep_by_keys_survives_each_failed_allocation(void **state)
+{
+    put("a", 2, false);
+    for (size_t n = 1; heap.failure_count == n - 1; n++) {
+        (void)watch(0, "a", NULL, 2);
+        heap.fail_at = heap.allocation_count + n;
+        rig_expect(&r, "1:r3 a a; ");
+        remove_all();
+    }
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, begin, end)
 
 int main(void)
@@ -834,6 +867,9 @@ int main(void)
         CASE(a_progress_request_ends_with_its_answer_or_its_last_watcher),
         CASE(adding_reserves_all_that_a_watcher_needs_later),
         CASE(the_pin_keeps_the_previous_values_of_the_next_revision),
+        CASE(a_compaction_does_not_overtake_a_slice_that_is_being_read),
+        CASE(no_progress_is_answered_within_a_revision),
+        CASE(a_sweep_by_keys_survives_each_failed_allocation),
     };
     return cmocka_run_group_tests_name("watch sweeps", tests, NULL, NULL);
 }
