@@ -691,6 +691,17 @@ static void test_watchers_that_have_waited_for_a_lane_come_first(void **state)
     expect_events_once_cached(LANES + 1);
 }
 
+static void test_half_a_response_is_not_given_to_the_next_watcher(void **state)
+{
+    watch("k", names[3], 0, true);
+    watch("k", names[3], 0, true);
+    erase(0, 3);
+    r.quiet = false;
+    rig_publish(&r, NULL, true);
+    r.k.backend.fail_in = 3;
+    rig_expect(&r, "2:r3 -k000<v -k001<v -k002<v; 1:r3 -k000<v -k001<v -k002<v; ");
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, fill, clean)
 
 int main(void)
@@ -727,6 +738,7 @@ int main(void)
         CASE(test_a_lane_begins_with_the_rows_that_are_known_to_be_cached),
         CASE(test_the_common_lane_takes_all_watchers_of_a_revision_at_once),
         CASE(test_watchers_that_have_waited_for_a_lane_come_first),
+        CASE(test_half_a_response_is_not_given_to_the_next_watcher),
     };
     return cmocka_run_group_tests_name("watch: previous values", tests, NULL, NULL);
 }
