@@ -17,9 +17,10 @@ enum { E = 10, T = 70, TERM = 2, START = 10, WAITERS_MAX = 40 };
 #define SAY(...)            log_lines_add(&said, __VA_ARGS__)
 #define EXPECT(input, text) ((void)(input), assert_string_equal(outputs(), text))
 #define DO(input)           ((void)(input), (void)outputs())
-#define HEAR(kind, ...)     hear((struct raft_message){.type = RAFT_MSG_##kind, .from = __VA_ARGS__})
-#define NOTE(...)           outcome(node_raft_note(h.n, &(struct node_to_raft){.kind = __VA_ARGS__}))
-#define CASE(f)             cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+#define HEAR(kind, ...) hear((struct raft_message){.type = RAFT_MSG_##kind, .from = __VA_ARGS__})
+#define NOTE(...)       outcome(node_raft_note(h.n, &(struct node_to_raft){.kind = __VA_ARGS__}))
+#define CASE(f)         cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
 static struct half {
     struct test_heap heap;
@@ -162,7 +163,7 @@ static inline void starve(size_t nth)
 /* The term is the present one, unless the message has one or its type has none. */
 static inline int hear(struct raft_message m)
 {
-    m.to = 1;
+    m.to = h.opts.id;
     if (m.term == 0 && m.type != RAFT_MSG_PROP) m.term = now().hard_state.term;
     return outcome(node_raft_message(h.n, &m));
 }

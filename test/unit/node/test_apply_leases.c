@@ -2,6 +2,7 @@
 #include "apply_half.h"
 
 #include "health/lineage.h"
+#include "node/node_pause.h"
 
 #define SCAN (SECOND / 2)
 
@@ -194,6 +195,7 @@ static void begin_listing(void)
 static void test_a_listing_continues_unless_the_leadership_or_the_table_is_lost(void **state)
 {
     begin_listing();
+    assert_int_equal(node_apply_pauses(w.apply), 1U << NODE_PAUSE_LEASE_KEYS);
     w.status.reads_alone = false;
     DO(list(), "left=60/60s,15B left=0/0s,16B");
     restart();

@@ -94,10 +94,11 @@ static void a_follower_takes_no_entries_while_too_many_wait_for_apply(void **sta
 
 static void a_joiner_commits_the_first_members_only_with_a_later_entry(void **state)
 {
-    struct raft_entry v[] = {{1, 1, 0, NULL}, {1, 2, 0, NULL}, {2, 3, 0, NULL}};
+    struct raft_entry v[] = {
+        {1, 1, 0, NULL}, {1, 2, RAFT_ENTRY_CONF_CHANGE, NULL}, {2, 3, 0, NULL}};
     for (raft_index i = 0; i < 8; i++, start_over()) {
         const raft_index commit = 2 + i % 2;
-        h.restored = (struct raft_restored){.hard_state.term = TERM};
+        h.restored.hard_state.commit = h.restored.snapshot.index = h.restored.snapshot.term = 0;
         start();
         DO(HEAR(APP, 2, .entries = v, .entry_count = 1, .commit = 9));
         assert_int_equal(now().hard_state.commit, 0);
@@ -528,6 +529,20 @@ static void the_floor_waits_for_the_receiver_of_a_snapshot(void **state)
     }
 }
 
+static void the_floor_waits_for_any_receiver(void **state)
+{
+    for (raft_id receiver = 2; receiver <= 3; receiver++, start_over()) {
+        follow();
+        DO(HEAR(TIMEOUT_NOW, 2));
+        DO(HEAR(VOTE_RESP, 2));
+        DO(ack(5 - receiver));
+        ticks(1);
+        DO(HEAR(APP_RESP, receiver, .index = START, .reject = true));
+        DO(NOTE(NODE_COMPACT_LOG, 11));
+        assert_int_equal(now().floor, START);
+    }
+}
+
 static void a_transfer_is_canceled_after_silence_or_with_the_leadership(void **state)
 {
     lead_with_transfer();
@@ -567,6 +582,7 @@ static void two_members_are_sent_snapshots_independently(void **state)
     h.restored.snapshot.conf.learners[h.restored.snapshot.conf.learner_count++] = 4;
     lead_with_transfer();
     EXPECT(HEAR(APP_RESP, 4, .index = START, .reject = true), "Snap>4:11+1");
+    assert_true(node__transfer_runs(h.n, 3) && node__transfer_runs(h.n, 4));
     assert_in_range(ticks_until("cancel", 2 * T), T, T + E);
     DO((node_raft_snapshot_sent(h.n, 3, true), ack(3)));
     assert_int_equal(ticks_until("cancel", 1), 1);
@@ -650,6 +666,7 @@ int main(void)
         CASE(a_repair_outlasts_a_lack_of_memory),
         CASE(only_the_leaders_donation_replaces_the_log),
         CASE(the_floor_waits_for_the_receiver_of_a_snapshot),
+        CASE(the_floor_waits_for_any_receiver),
         CASE(a_transfer_is_canceled_after_silence_or_with_the_leadership),
         CASE(a_snapshot_without_memory_is_tried_again),
         CASE(two_members_are_sent_snapshots_independently),

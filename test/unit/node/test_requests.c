@@ -164,6 +164,18 @@ static void a_repeat_does_not_wait_for_a_leader(void **state)
     EXPECT(HEAR(HEARTBEAT, 2), "lead:2 HeartbeatResp>2");
 }
 
+static void a_blank_member_proposes_nothing_before_it_has_synced_an_entry_of_a_leader(void **state)
+{
+    h.restored = (struct raft_restored){.hard_state.term = TERM};
+    start();
+    node_raft_start_lineage(h.n, &(struct health_lineage_start){.wall_ms = 1});
+    EXPECT((put(1), HEAR(HEARTBEAT, 2)), "");
+    node_raft_answer(h.n, node_raft_next_question(h.n), HEALTH_HAS_NOT_RUN);
+    EXPECT(HEAR(HEARTBEAT, 2), "lead:2 HeartbeatResp>2");
+    DO(append(0, 1, 0, 0));
+    assert_int_equal(count_of("Prop>2"), 1);
+}
+
 static void a_canceled_write_ends_early_only_without_a_leader(void **state)
 {
     static const atomic_bool GONE = true;
@@ -181,13 +193,14 @@ static void a_proposal_without_memory_waits(void **state)
     bool failed = true;
     for (size_t nth = 1; failed; nth++, start_over()) {
         lead();
-        assert_int_equal(put(1), 0);
+        for (int i = 0; i < WAITERS_MAX; i++)
+            assert_int_equal(put(1), 0);
         h.disk_stuck = true;
         starve(nth);
         (void)outputs();
         failed = h.heap.failure_count > 0;
         DO(starve(0));
-        assert_int_equal(now().last, START + 2);
+        assert_int_equal(now().last, START + 1 + WAITERS_MAX);
     }
 }
 
@@ -537,6 +550,8 @@ static void a_removed_leader_is_given_up_whenever_it_is_heard(void **state)
 
 static void a_deposed_leader_shows_that_it_lives(void **state)
 {
+    h.restored.snapshot.conf = (struct raft_conf_state){.voters = {2, 3, 4}, .voter_count = 3};
+    h.opts.id = 4;
     lead();
     EXPECT(HEAR(HEARTBEAT, 2, .term = TERM + 2),
            "Heartbeat>2 Heartbeat>3 lost:3 lead:2 HeartbeatResp>2 sync+1terms");
@@ -640,6 +655,7 @@ int main(void)
         CASE(a_backlog_of_apply_refuses_writes_and_later_revocations),
         CASE(a_timeout_runs_from_the_arrival_or_the_first_tick),
         CASE(a_repeat_does_not_wait_for_a_leader),
+        CASE(a_blank_member_proposes_nothing_before_it_has_synced_an_entry_of_a_leader),
         CASE(a_canceled_write_ends_early_only_without_a_leader),
         CASE(a_proposal_without_memory_waits),
         CASE(only_the_removal_of_the_last_voter_is_dropped),
