@@ -207,7 +207,6 @@ static void end_job(struct node_apply *n)
     mvcc_compact_end(n->compaction.job);
     n->compaction.job = NULL;
     node__compaction_move(n, NODE__COMPACTION_IDLE);
-    node__answer_compacted(n);
 }
 
 void node__drop_compaction(struct node_apply *n, enum node__compaction_state to)

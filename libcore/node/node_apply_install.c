@@ -87,6 +87,5 @@ int node_apply_installed(struct node_apply *n, const struct node_store *store)
     atomic_store(&n->opts.status->others_disk_alarms, false); /* a store has no causes */
     node__tell_tables(n);
     node__void_proofs(n);
-    node__answer_compacted(n);
     return 0;
 }

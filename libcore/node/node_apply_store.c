@@ -131,6 +131,7 @@ void node__store_waits_step(struct node_apply *n)
 {
     struct node__defrag *d = &n->defrag;
     ASSERT(d->running != NULL || !d->ended);
+    if (!list_empty(&n->compacting)) node__answer_compacted(n);
     answer_commits(n);
     yield_to_requests(n);
     if (d->ended) end_defragment(n);

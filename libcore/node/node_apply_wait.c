@@ -146,7 +146,8 @@ void node__hold(struct list *list, struct node_waiter *w, struct apply_result *r
 
 void node__answer_compacted(struct node_apply *n)
 {
-    ASSERT(n->compaction.job == NULL);
+    /* A compaction that was dropped is no longer pending, but has not finished. */
+    if (node__store_is_leaving(n) || n->compaction.state == NODE__COMPACTION_STUCK) return;
     const int64_t finished = mvcc_compact_pending(n->mvcc) ? mvcc_compact_finished(n->mvcc)
                                                            : INT64_MAX;
     while (!list_empty(&n->compacting)) {

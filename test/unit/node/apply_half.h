@@ -246,8 +246,7 @@ static inline void tick(void)
  * that way. Only a leader's work may wait for a later tick. */
 static inline void work(void)
 {
-    if (w.apply->lead_term == 0 && w.apply->compaction.state != NODE__COMPACTION_REMOVED)
-        crowded(run_all);
+    if (w.apply->lead_term == 0) crowded(run_all);
     run_all();
     take();
 }

@@ -226,8 +226,7 @@ static void test_a_defragmentation_waits_only_for_what_was_committed_before(void
     DO(defragment('a', false), "");
     DO((await('d'), compact(4)), "commit=15");
     DO((member_compact(&w), committed()), "commit=portion");
-    DO(committed(), "c:ok+ defragment");
-    DO(0, "compact");
+    DO(committed(), "compact c:ok+ defragment");
     DO((member_compact(&w), defragment('b', true)), "b:E_CANCELED");
     DO(defragment('b', false), "");
     DO(member_defragmented(&w, 0), "a:ok commit=portion");
