@@ -378,6 +378,7 @@ static enum step renew(struct node_apply *n, struct node_lease_question *q, size
 {
     int64_t asked_ns = q->place.asked_ns; /* one round serves the whole batch */
     ASSERT(q->done < q->count);
+    ASSERT(*budget > 0);
     while (*budget > 0) {
         (*budget)--;
         enum step s = renew_one(n, q, asked_ns);
@@ -386,7 +387,7 @@ static enum step renew(struct node_apply *n, struct node_lease_question *q, size
         q->place = (struct node_lease_place){.asked_ns = n->now_ns, .start_ns = n->now_ns};
         if (++q->done == q->count) return STEP_DONE;
     }
-    return q->done > 0 ? STEP_DONE : STEP_MORE;
+    return STEP_DONE;
 }
 
 static bool is_open_listing(const struct node_apply *n, const struct node_lease_question *q)
