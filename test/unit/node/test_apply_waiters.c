@@ -34,11 +34,12 @@ static void refuse(void)
 
 static void test_a_write_is_repeated_once_in_each_term_while_it_is_wanted(void **state)
 {
+    static atomic_bool given_up = true;
     start();
-    for (char name = 'a'; name < 'u'; name++)
-        await_with_proof(name);
+    for (int i = 0; i < 20; i++)
+        await_with_proof((char)('a' + i));
     NOTE(NODE_UNMARKED, .id = h.waiters[0].request_id);
-    h.waiters[1].unwanted = &(atomic_bool){true};
+    h.waiters[1].unwanted = &given_up;
     DO(empty(1), "");
     DO((h.term++, empty(1)), "repeat*18");
     w.now_ns += TIMEOUT - 1;
