@@ -196,6 +196,66 @@ static void the_file_is_the_same_byte_for_byte(void **state)
     }
 }
 
+/* Returns the length of the write that an idle moment makes, or -1. */
+static int zeros_written(struct writer w)
+{
+    const size_t before = simdisk_op_count(w.disk);
+    assert_int_equal(wal_zero_ahead(w.wal, w.slow, NULL), 0);
+    return simdisk_op_count(w.disk) == before ? -1 : (int)simdisk_op(w.disk, before).data.len;
+}
+
+/* Appends a batch that ends at `end`. Its entry's data must take 128 to 16,000 bytes. */
+static void append_up_to(struct writer w, uint64_t end)
+{
+    append(w, 1, (size_t)(end - wal_offset(w.wal)) - 32);
+    assert_int_equal(wal_offset(w.wal), end);
+}
+
+static void a_batch_that_ends_with_a_block_writes_no_further_one(void **state)
+{
+    struct writer w = writer_open(512, false);
+    assert_int_equal(wal_flush(w.wal, NULL), 0); /* has nothing to put into the page cache */
+    append_up_to(w, 1024);
+    assert_int_equal(simdisk_op(w.disk, simdisk_op_count(w.disk) - 2).data.len, 1024);
+    writer_close(w);
+}
+
+static void more_zeros_come_below_32_kib_and_end_with_the_segment(void **state)
+{
+    struct writer w = writer_open(512, false);
+    assert_int_equal(zeros_written(w), 128 * 1024 - 512);
+    for (uint64_t end = 4096; end <= 96 * 1024; end += 4096)
+        append_up_to(w, end);
+    assert_int_equal(zeros_written(w), -1);
+    append(w, 1, 1);
+    assert_int_equal(zeros_written(w), 128 * 1024);
+    wal_shrink(w.wal, 100 * 1024 - wal_offset(w.wal));
+    assert_int_equal(zeros_written(w), 4096 - 512);
+    assert_int_equal(zeros_written(w), -1);
+    writer_close(w);
+}
+
+static void a_slow_disk_gets_zeros_for_48_batches_and_before_the_last_3(void **state)
+{
+    enum { BATCH_BYTES = 16000 };
+    struct writer w = writer_open(512, false);
+    w.slow = true;
+    append(w, 70, BATCH_BYTES);
+    while (zeros_written(w) < 0)
+        append(w, 1, BATCH_BYTES);
+    const struct simdisk_op zeros = simdisk_op(w.disk, simdisk_op_count(w.disk) - 1);
+    assert_in_range(zeros.data.len, 47 * BATCH_BYTES, 49 * BATCH_BYTES);
+    assert_in_range(zeros.offset - wal_offset(w.wal), 2 * BATCH_BYTES, 3 * BATCH_BYTES);
+    writer_close(w);
+}
+
+static void a_disk_without_direct_writes_gets_no_zeros(void **state)
+{
+    struct writer w = writer_open(0, false);
+    assert_int_equal(zeros_written(w), -1);
+    writer_close(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -209,6 +269,10 @@ int main(void)
         cmocka_unit_test(zeros_that_find_no_space_are_left_out),
         cmocka_unit_test(an_io_error_of_the_zeros_is_final),
         cmocka_unit_test(the_file_is_the_same_byte_for_byte),
+        cmocka_unit_test(a_batch_that_ends_with_a_block_writes_no_further_one),
+        cmocka_unit_test(more_zeros_come_below_32_kib_and_end_with_the_segment),
+        cmocka_unit_test(a_slow_disk_gets_zeros_for_48_batches_and_before_the_last_3),
+        cmocka_unit_test(a_disk_without_direct_writes_gets_no_zeros),
     };
     return cmocka_run_group_tests_name("wal/direct", tests, NULL, NULL);
 }

@@ -409,6 +409,55 @@ static void a_slow_survey_tells_how_far_it_is(void **state)
     end(&w);
 }
 
+static void save_one(struct world *w, raft_term term, raft_index index, size_t bytes)
+{
+    const struct raft_entry e = {term, index, RAFT_ENTRY_NORMAL, rcbuf_new(w->o.alloc, bytes)};
+    memset(e.data->data, 7, bytes);
+    assert_int_equal(wal_save(w->w, NULL, &e, 1, &w->em), 0);
+    rcbuf_unref(e.data);
+}
+
+static void expect_skipped(struct world *w, raft_index start, struct wal_snapshot skipped,
+                           size_t kept)
+{
+    struct wal_contents c;
+    assert_int_equal(wal_sync(w->w, &w->em), 0);
+    assert_int_equal(wal_read(&w->o, DIR, (struct wal_snapshot){start, start}, &c, &w->em), 0);
+    assert_memory_equal(&c.skipped, &skipped, sizeof skipped);
+    assert_int_equal(c.entry_count, kept);
+    wal_contents_deinit(&c);
+}
+
+static void applied_entries_are_skipped_only_beyond_their_limit(void **state)
+{
+    const struct wal_snapshot none = {0, 0};
+    struct world w;
+    begin(&w);
+    w.o.applied = 3;
+    save_one(&w, 1, 1, 1);
+    snapshot(&w, 1, 1);
+    save_one(&w, 1, 2, 1);
+    save_one(&w, 1, 3, WAL_APPLIED_BYTES_MAX - 1 - sizeof(struct raft_entry));
+    expect_skipped(&w, 1, none, 2);
+    expect_skipped(&w, 0, (struct wal_snapshot){3, 1}, 0);
+    save_one(&w, 2, 2, 1);
+    expect_skipped(&w, 0, (struct wal_snapshot){1, 1}, 1);
+    save_one(&w, 3, 1, 1);
+    expect_skipped(&w, 0, none, 1);
+    end(&w);
+}
+
+static void entries_that_are_replaced_up_to_the_start_are_not_skipped(void **state)
+{
+    struct world w;
+    begin(&w);
+    save_one(&w, 1, 1, 1);
+    save_one(&w, 1, 1, 1);
+    snapshot(&w, 1, 1);
+    expect_skipped(&w, 1, (struct wal_snapshot){0, 0}, 0);
+    end(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -427,6 +476,8 @@ int main(void)
         cmocka_unit_test(a_purge_keeps_the_entries_that_are_needed),
         cmocka_unit_test(entries_before_the_first_segment_are_not_found),
         cmocka_unit_test(memory_fails_at_each_allocation),
+        cmocka_unit_test(applied_entries_are_skipped_only_beyond_their_limit),
+        cmocka_unit_test(entries_that_are_replaced_up_to_the_start_are_not_skipped),
     };
     return cmocka_run_group_tests_name("wal entries", tests, NULL, NULL);
 }

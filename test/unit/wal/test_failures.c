@@ -698,7 +698,9 @@ static void test_a_configuration_survives_its_record_unless_it_is_too_large(void
     assert_int_equal(wal_conf_from(&view, &back), 0);
     assert_memory_equal(&back, &joint, offsetof(struct raft_conf_state, auto_leave));
     assert_true(back.auto_leave);
-    view.learners.count = RAFT_MEMBERS_MAX + 1;
+    view.learners.count = RAFT_MEMBERS_MAX;
+    assert_int_equal(wal_conf_from(&view, &back), 0);
+    view.learners.count++;
     assert_int_equal(wal_conf_from(&view, &back), E_TOOBIG);
 }
 

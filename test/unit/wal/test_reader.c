@@ -149,6 +149,8 @@ static void test_names(void **state)
                                        "-1.wal", "1.wal", "1-2.wa", "1-2.wal.broken", "1_2.wal"};
     for (size_t i = 0; i < sizeof none / sizeof *none; i++)
         assert_false(wal__name_parse(none[i], &s));
+    assert_false(wal__name_parse("00000000000000001-2.wal", &s));
+    assert_true(wal_fs_has_suffix(".wal", ".wal"));
 }
 
 static void test_segments_are_chosen_by_index(void **state)
@@ -219,6 +221,8 @@ static void test_torn_is_a_zero_piece_of_a_sector(void **state)
     memset(data, 1, sizeof data);
     data[sizeof data - 1] = 0; /* the last byte alone in its sector */
     assert_true(wal__torn(bytes_of(data, sizeof data), 512 * 4 - (sizeof data - 1)));
+    memset(data + 1, 0, 7);
+    assert_false(wal__torn(bytes_of(data, 8), 8));
 }
 
 static void test_ends_that_are_clean(void **state)

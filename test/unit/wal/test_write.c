@@ -14,8 +14,9 @@
 #include "simdisk.h"
 #include "test_heap.h"
 #include "wal/wal.h"
-#include "wal/wal_fs.h"
-#include "wal/wal_read.h"
+#include "wal/wal_change.h"
+#include "wal/wal_int.h"
+#include "wal/wal_terms.h"
 
 #define DIR      "m/wal"
 #define SEG0     DIR "/0000000000000000-0000000000000000.wal"
@@ -263,6 +264,9 @@ static void test_what_asks_for_a_sync(void **state)
     assert_true(wal_sync_due(w->log));
     assert_int_equal(wal_sync(w->log, &w->em), 0);
     assert_int_equal(save(w, 1), 0);
+    assert_true(wal_sync_due(w->log));
+    assert_int_equal(wal_sync(w->log, &w->em), 0);
+    assert_int_equal(wal_save(w->log, NULL, &(struct raft_entry){.term = 1, 2}, 1, &w->em), 0);
     assert_true(wal_sync_due(w->log));
 }
 
@@ -598,6 +602,8 @@ static void test_repair_without_a_log(void **state)
     assert_int_equal(wal_repair(&w->o, DIR, NULL, &w->em), E_NOENT);
     simdisk_put_file(w->disk, DIR "/junk", bytes_str("x"));
     assert_int_equal(wal_repair(&w->o, DIR, NULL, &w->em), E_WAL_FILE_NOT_FOUND);
+    assert_string_equal(w->em.text, "no WAL segment in \"" DIR "\"");
+    assert_int_equal(wal_close(NULL, &w->em), 0);
 }
 
 static void test_repair_that_fails_changes_nothing(void **state)
@@ -614,6 +620,80 @@ static void test_repair_that_fails_changes_nothing(void **state)
         assert_int_equal(rc, E_NOSPACE);
         if (n <= 5) assert_int_equal(size_of(w, SEG0), HEAD_BYTES + 60);
     }
+}
+
+/* ---- sizes ---- */
+
+static void test_the_largest_record_passes_the_check_of_its_size(void **state)
+{
+    enum { DATA_BYTES_MAX = WAL_RECORD_BYTES_MAX - 44 };
+    struct world *w = *state;
+    struct rcbuf largest = {.len = DATA_BYTES_MAX};
+    struct rcbuf larger = {.len = DATA_BYTES_MAX + 1};
+    const struct raft_entry entries[] = {{1, 1, 0, &largest}, {1, 2, 0, &larger}};
+    const struct wal_record garbled = {WAL_STATE, bytes_of("\x0f", WAL_RECORD_BYTES_MAX)};
+    create(w);
+    for (size_t from = 0; from < 2; from++) {
+        assert_int_equal(wal_save(w->log, NULL, entries + from, 2 - from, &w->em), E_TOOBIG);
+        assert_non_null(strstr(w->em.text, "a WAL record of 67108821 bytes"));
+    }
+    assert_int_equal(wal_append(w->log, &garbled, 1, &w->em), E_CORRUPT);
+    assert_int_equal(wal_offset(w->log), HEAD_BYTES);
+}
+
+static void test_entries_of_any_size_fill_the_buffer_and_come_back(void **state)
+{
+    enum { FITS = WAL__BUFFER_BYTES - 32 }; /* with its frame */
+    struct world *w = *state;
+    struct wal_contents c;
+    w->o.segment_bytes = 1 << 24;
+    create(w);
+    for (size_t bytes = FITS - 1; bytes <= FITS + 8; bytes++) {
+        const uint64_t offset = wal_offset(w->log);
+        const struct raft_entry e = {1, w->next++, 0, rcbuf_new(w->o.alloc, bytes)};
+        memset(e.data->data, 7, bytes);
+        assert_int_equal(wal_save(w->log, NULL, &e, 1, &w->em), 0);
+        assert_int_equal(wal_written_bytes(w->log) > offset,
+                         wal_offset(w->log) - offset > WAL__BUFFER_BYTES);
+        assert_int_equal(wal_sync(w->log, &w->em), 0);
+        rcbuf_unref(e.data);
+    }
+    save_synced(w, 1);
+    assert_int_equal(wal_read(&w->o, DIR, (struct wal_snapshot){0, 0}, &c, &w->em), 0);
+    assert_int_equal(c.entry_count, 11);
+    assert_true(bytes_eq(rcbuf_bytes(c.entries[10].data), bytes_str("\7")));
+    wal_contents_deinit(&c);
+}
+
+static void test_a_snapshot_record_has_only_the_fields_that_are_set(void **state)
+{
+    static const struct {
+        struct wal_change change;
+        const char *terms, *fields;
+    } CASES[] = {{{0}, "", ""},
+                 {{.compacted = 1}, "", "\xc0\x3e\x01"},
+                 {{.imported = 1}, "", "\xc8\x3e\x01"},
+                 {{.raised = 1}, "", "\xc8\x3e\x01\xd8\x3e\x01"},
+                 {{0}, "t", "\xd2\x3e\x01t"}};
+    const struct wal_snapshot zero = {0, 0};
+    struct world *w = *state;
+    struct wal_reader *r = NULL;
+    struct wal_view v;
+    create(w);
+    assert_int_equal(wal_reader_open(&w->o, DIR, 0, &r, &w->em), 0);
+    while (wal_reader_next(r, &v, &w->em) == 0) {}
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        const struct bytes terms = bytes_str(CASES[i].terms);
+        assert_int_equal(terms.len > 0 ? wal_save_terms(w->log, zero, NULL, terms, NULL)
+                                       : wal_save_change(w->log, zero, NULL, CASES[i].change, NULL),
+                         0);
+        assert_int_equal(wal_flush(w->log, &w->em), 0);
+        assert_int_equal(wal_reader_next(r, &v, &w->em), 0);
+        const struct bytes added = bytes_of(v.data.data + 4, v.data.len - 4);
+        assert_true(bytes_eq(added, bytes_str(CASES[i].fields)));
+        assert_int_equal(wal_reader_next(r, &v, &w->em), E_NOTFOUND);
+    }
+    wal_reader_close(r);
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -650,6 +730,9 @@ int main(void)
         TEST(test_repair_keeps_a_copy),
         TEST(test_repair_without_a_log),
         TEST(test_repair_that_fails_changes_nothing),
+        TEST(test_the_largest_record_passes_the_check_of_its_size),
+        TEST(test_entries_of_any_size_fill_the_buffer_and_come_back),
+        TEST(test_a_snapshot_record_has_only_the_fields_that_are_set),
     };
     return cmocka_run_group_tests_name("wal/write", tests, NULL, NULL);
 }
