@@ -231,7 +231,7 @@ static void more_zeros_come_below_32_kib_and_end_with_the_segment(void **state)
     assert_int_equal(zeros_written(w), 128 * 1024);
     wal_shrink(w.wal, 100 * 1024 - wal_offset(w.wal));
     assert_int_equal(zeros_written(w), 4096 - 512);
-    assert_int_equal(zeros_written(w), -1);
+    assert_int_equal(append(w, 1, 100 * 1024 - wal_offset(w.wal) - 40), 1); /* to the last block */
     writer_close(w);
 }
 

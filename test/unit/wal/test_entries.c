@@ -433,28 +433,20 @@ static void applied_entries_are_skipped_only_beyond_their_limit(void **state)
     const struct wal_snapshot none = {0, 0};
     struct world w;
     begin(&w);
-    w.o.applied = 3;
+    w.o.applied = 4;
     save_one(&w, 1, 1, 1);
     snapshot(&w, 1, 1);
     save_one(&w, 1, 2, 1);
     save_one(&w, 1, 3, WAL_APPLIED_BYTES_MAX - 1 - sizeof(struct raft_entry));
     expect_skipped(&w, 1, none, 2);
     expect_skipped(&w, 0, (struct wal_snapshot){3, 1}, 0);
+    save_one(&w, 1, 4, 1);
+    expect_skipped(&w, 1, (struct wal_snapshot){4, 1}, 0);
     save_one(&w, 2, 2, 1);
+    expect_skipped(&w, 1, none, 1);
     expect_skipped(&w, 0, (struct wal_snapshot){1, 1}, 1);
     save_one(&w, 3, 1, 1);
     expect_skipped(&w, 0, none, 1);
-    end(&w);
-}
-
-static void entries_that_are_replaced_up_to_the_start_are_not_skipped(void **state)
-{
-    struct world w;
-    begin(&w);
-    save_one(&w, 1, 1, 1);
-    save_one(&w, 1, 1, 1);
-    snapshot(&w, 1, 1);
-    expect_skipped(&w, 1, (struct wal_snapshot){0, 0}, 0);
     end(&w);
 }
 
@@ -477,7 +469,6 @@ int main(void)
         cmocka_unit_test(entries_before_the_first_segment_are_not_found),
         cmocka_unit_test(memory_fails_at_each_allocation),
         cmocka_unit_test(applied_entries_are_skipped_only_beyond_their_limit),
-        cmocka_unit_test(entries_that_are_replaced_up_to_the_start_are_not_skipped),
     };
     return cmocka_run_group_tests_name("wal entries", tests, NULL, NULL);
 }

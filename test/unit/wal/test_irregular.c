@@ -214,6 +214,8 @@ static void a_slice_is_read_just_up_to_the_state_that_commits_it(void **state)
         assert_int_equal(slice("h1 e1:1 e1:2 c1:3 e1:3 >0:0", lo, 4, NULL), 1);
         assert_int_equal(slice("h1 e1:1 e1:2 e1:3 c1:2 g >0:0", lo, 4, NULL), E_CORRUPT);
     }
+    const raft_index high = 1000000000000000;
+    assert_int_equal(slice("h1 e1:1000000000000000 >0:0", high, high + 1, NULL), 1);
 }
 
 static void a_slice_continues_in_the_segment_that_has_replaced_its_entries(void **state)

@@ -151,6 +151,11 @@ static void test_names(void **state)
         assert_false(wal__name_parse(none[i], &s));
     assert_false(wal__name_parse("00000000000000001-2.wal", &s));
     assert_true(wal_fs_has_suffix(".wal", ".wal"));
+    for (int len = WAL__NAME_BYTES_MAX - 1; len <= WAL__NAME_BYTES_MAX; len++) {
+        char padded[WAL__NAME_BYTES_MAX + 8];
+        (void)snprintf(padded, sizeof padded, "%-*s.wal", len - 4, "1-2.wal");
+        assert_int_equal(wal__name_parse(padded, &s), len < WAL__NAME_BYTES_MAX);
+    }
 }
 
 static void test_segments_are_chosen_by_index(void **state)

@@ -248,12 +248,17 @@ static void a_full_disk_gets_the_unused_end_if_that_holds_the_next_segment(void 
     }
 }
 
-static void a_segment_is_rotated_as_soon_as_it_is_full(void **state)
+static void a_full_segment_is_followed_at_once_by_one_with_the_state(void **state)
 {
+    struct wal_contents c;
     o.segment_bytes = HEAD_BYTES;
     create();
-    OK(wal_save(w, &(struct raft_hard_state){1, 1, 0}, NULL, 0, &em));
+    OK(wal_save(w, &(struct raft_hard_state){2, 3, 0}, NULL, 0, &em));
     assert_int_equal(wal_segment_seq(w), 1);
+    assert_int_equal(wal_read(&o, DIR, (struct wal_snapshot){1, 1}, &c, &em),
+                     E_WAL_SNAPSHOT_NOT_FOUND);
+    assert_true(raft_hard_state_eq(c.hard_state, (struct raft_hard_state){2, 3, 0}));
+    wal_contents_deinit(&c);
 }
 
 /* ---- opening and repair ---- */
@@ -331,6 +336,32 @@ static void a_copy_needs_room_for_its_name(void **state)
     assert_int_equal(wal_cut_off(&o, DIR, path, NULL, 0, true, &em), E_TOOBIG);
 }
 
+static int read_nothing(void *arg, struct disk_file *f, uint64_t at, void *data, size_t len,
+                        size_t *got)
+{
+    *got = 0;
+    return 0;
+}
+
+static void a_file_that_shrinks_while_it_is_copied_is_an_error(void **state)
+{
+    faulty.face.read = read_nothing;
+    assert_int_equal(cut_off(UINT64_MAX, true), E_EOF);
+}
+
+static void a_tail_that_cannot_be_allocated_again_is_cut_durably(void **state)
+{
+    struct wal_contents c;
+    create();
+    shut();
+    simdisk_set_fault(
+        disk, (struct simdisk_fault){.nth = 1, .rc = E_NOSPACE, .kinds = 1U << SIMDISK_ALLOCATE});
+    OK(wal_open(&o, DIR, (struct wal_snapshot){0, 0}, &c, &w, &em));
+    assert_int_equal(wal_room(w), 0);
+    assert_int_equal(simdisk_op(disk, simdisk_op_count(disk) - 1).kind, SIMDISK_SYNC);
+    wal_contents_deinit(&c);
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -346,11 +377,13 @@ int main(void)
         TEST(a_prepared_segment_is_locked_owned_like_its_directory_and_empty),
         TEST(a_rotation_waits_for_a_shortage_to_end),
         TEST(a_full_disk_gets_the_unused_end_if_that_holds_the_next_segment),
-        TEST(a_segment_is_rotated_as_soon_as_it_is_full),
+        TEST(a_full_segment_is_followed_at_once_by_one_with_the_state),
         TEST(a_nearly_full_disk_has_only_the_dirty_parts_of_its_tail_zeroed),
         TEST(unconfirmed_records_are_rewritten_in_pieces),
         TEST(the_copy_of_a_broken_segment_is_sparse_and_shrinks_with_the_disk),
         TEST(a_copy_needs_room_for_its_name),
+        TEST(a_file_that_shrinks_while_it_is_copied_is_an_error),
+        TEST(a_tail_that_cannot_be_allocated_again_is_cut_durably),
     };
     return cmocka_run_group_tests_name("wal: space", tests, NULL, NULL);
 }

@@ -304,6 +304,7 @@ static void test_unsafe_no_sync(void **state)
     shut(w);
     w->o.unsafe_no_sync = true;
     open_at(w, 0, 0);
+    assert_int_equal(wal_room(w->log), SEGMENT_BYTES - HEAD_BYTES);
     size_t before = simdisk_op_count(w->disk);
     for (int i = 0; i < 4; i++)
         save_synced(w, 3000);
@@ -648,7 +649,7 @@ static void test_entries_of_any_size_fill_the_buffer_and_come_back(void **state)
     struct wal_contents c;
     w->o.segment_bytes = 1 << 24;
     create(w);
-    for (size_t bytes = FITS - 1; bytes <= FITS + 8; bytes++) {
+    for (size_t bytes = FITS; bytes < FITS + 16; bytes++) {
         const uint64_t offset = wal_offset(w->log);
         const struct raft_entry e = {1, w->next++, 0, rcbuf_new(w->o.alloc, bytes)};
         memset(e.data->data, 7, bytes);
@@ -660,8 +661,9 @@ static void test_entries_of_any_size_fill_the_buffer_and_come_back(void **state)
     }
     save_synced(w, 1);
     assert_int_equal(wal_read(&w->o, DIR, (struct wal_snapshot){0, 0}, &c, &w->em), 0);
-    assert_int_equal(c.entry_count, 11);
-    assert_true(bytes_eq(rcbuf_bytes(c.entries[10].data), bytes_str("\7")));
+    assert_int_equal(c.entry_count, 17);
+    assert_true(bytes_eq(rcbuf_bytes(c.entries[16].data), bytes_str("\7")));
+    assert_string_equal(w->em.text, "");
     wal_contents_deinit(&c);
 }
 
