@@ -61,9 +61,8 @@ static bool skips(const struct wal_reader *r, const struct wal_contents *c,
                   const struct pb_entry *e)
 {
     if (e->index > r->o.applied) return false;
-    return e->index <= c->skipped.index ||
-           c->entry_bytes + e->data.len + c->entry_count * sizeof *c->entries >
-               WAL_APPLIED_BYTES_MAX;
+    return c->entry_bytes + e->data.len + c->entry_count * sizeof *c->entries >
+           WAL_APPLIED_BYTES_MAX;
 }
 
 static void drop_void(struct wal_contents *c, raft_index start, const struct wal_step *s)

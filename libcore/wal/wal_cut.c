@@ -78,10 +78,7 @@ static int seal_tail(struct wal *w, struct errmsg *em)
     rc = d->truncate(d->arg, f, w->offset);
     if (rc < 0) return wal__fail(w, rc, "truncate", em);
     rc = w->o.unsafe_no_sync ? 0 : d->datasync(d->arg, f);
-    if (rc < 0) return wal__fail(w, rc, "sync", em);
-    w->unsynced = false;
-    w->sync_due = false;
-    return 0;
+    return rc < 0 ? wal__fail(w, rc, "sync", em) : 0;
 }
 
 /* Makes the prepared file the tail, still under its temporary name. Room was reserved. */

@@ -65,7 +65,7 @@ static int on_step(struct slice *s, const struct wal_reader *r, const struct wal
 /* Nothing changes the slice any more. */
 static bool committed(const struct slice *s, const struct wal_step *step)
 {
-    if (s->count == 0 || s->count < s->hi - s->lo) return false;
+    if (s->count < s->hi - s->lo) return false;
     return step->record.type == WAL_STATE && step->state.commit + 1 >= s->hi;
 }
 

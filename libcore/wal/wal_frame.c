@@ -33,20 +33,13 @@ struct wal__frame wal__frame_decode(uint64_t word)
     return f;
 }
 
-static bool all_zero(const uint8_t *p, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (p[i] != 0) return false;
-    return true;
-}
-
 bool wal__torn(struct bytes behind, uint64_t offset)
 {
     size_t at = 0;
     while (at < behind.len) {
         size_t piece = WAL__SECTOR_BYTES - (size_t)((offset + at) % WAL__SECTOR_BYTES);
         if (piece > behind.len - at) piece = behind.len - at;
-        if (all_zero(behind.data + at, piece)) return true;
+        if (wal__all_zero(behind.data + at, piece)) return true;
         at += piece;
     }
     return false;
