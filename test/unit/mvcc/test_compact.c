@@ -25,6 +25,7 @@ static void compaction_waits_for_its_mark(void **state)
 {
     struct kit *k = *state;
     kit_put(k, "a", "1");
+    kit_commit(k);
     kit_put(k, "a", "2");
     kit_compact(k, 3);
     assert_true(mvcc_compact_pending(k->m));
@@ -171,6 +172,8 @@ static void a_compaction_hash_is_remembered(void **state)
     assert_int_equal(kept[0].hash_rev, 15);
     assert_int_equal(kept[0].compact_rev, 14);
     assert_int_equal(kept[9].hash_rev, 6);
+    assert_int_equal(kit_hash(k, 6, &after), 0);
+    assert_int_equal(after.hash, kept[9].hash);
 }
 
 /* A slower member must answer HashKV at the second revision as the others do. */
@@ -497,15 +500,15 @@ static void put_keys(struct kit *k, int count, const char *value)
     kit_seal(k);
 }
 
-static int64_t stored_finish(struct kit *k)
+static struct bytes stored_meta(struct kit *k, const char *name)
 {
     const struct backend *b = &k->backend.face;
     struct backend_read *r = NULL;
     struct bytes value = BYTES_EMPTY;
     assert_int_equal(b->read_begin(b->arg, &r, NULL), 0);
-    const int rc = b->get(r, TABLE_META, S("finishedCompactRev"), &value);
+    (void)b->get(r, TABLE_META, S(name), &value);
     b->read_end(r);
-    return rc < 0 ? -1 : spy_rev(value);
+    return value;
 }
 
 /* Compacts at `rev`. Returns the rows that each step of the listing gives, or "-", and an error. */
@@ -529,7 +532,8 @@ static const char *portions(struct kit *k, int64_t rev, size_t rows_max)
         if (rc == 0) last_sum = mvcc_portion_sum(p);
         kit_store(k, p);
         mvcc_portion_free(p);
-        assert_int_equal(stored_finish(k), rc == 0 ? rev : before);
+        const struct bytes finished = stored_meta(k, "finishedCompactRev");
+        assert_int_equal(finished.len == 0 ? -1 : spy_rev(finished), rc == 0 ? rev : before);
     }
     for (prune_steps = 1; rc == 0 && mvcc_compact_prune(c, 10) == 1;)
         prune_steps++;
@@ -585,11 +589,12 @@ static void portions_and_steps_keep_their_limits(void **state)
 static void a_compaction_at_zero_or_one_is_a_whole_job(void **state)
 {
     struct kit *k = *state;
-    struct mvcc_hash_answer kept[MVCC_HASHES_KEPT];
+    struct mvcc_hash_answer answer = {0};
     assert_string_equal(portions(k, 0, 9), "0 ");
     kit_crash(k);
     assert_string_equal(portions(k, 1, 9), "- 0 ");
-    assert_int_equal(mvcc_hash_remembered(k->m, kept), 1);
+    assert_int_equal(kit_hash(k, 1, &answer), 0);
+    assert_int_equal(answer.compact_rev, 0); /* it is remembered */
 }
 
 /* The first step of a later job searches the keep set, or walks up to 256 keys. */
@@ -670,6 +675,36 @@ static void a_job_ends_at_too_much_damage_or_at_damage_outside_of_a_row(void **s
     }
 }
 
+static void damage_behind_a_full_portion_or_at_the_mark_is_passed_too(void **state)
+{
+    struct kit *k = *state;
+    k->m->portion_rows = 2;
+    kit_put(k, "a", "1");
+    kit_put(k, "a", "2");
+    mvcc_entry_begin(k->m);
+    kit_write(k, "a", "3");
+    kit_erase(k, S("a"), BYTES_EMPTY);
+    kit_seal(k);
+    spy_on(k);
+    spy.damaged_from = 4;
+    spy.damaged_until = 5;
+    assert_string_equal(portions(k, 4, 9), "2 - 1 0 ");
+}
+
+static void an_entry_may_mark_again_only_further_on(void **state)
+{
+    struct kit *k = *state;
+    kit_put(k, "a", "1");
+    mvcc_entry_begin(k->m);
+    assert_int_equal(mvcc_write_compact(k->m, 1), 0);
+    assert_int_equal(mvcc_write_compact(k->m, 1), E_COMPACTED);
+    assert_int_equal(mvcc_write_compact(k->m, 2), 0);
+    kit_seal(k);
+    kit_commit(k);
+    assert_true(bytes_eq(stored_meta(k, "scheduledCompactRev"),
+                         bytes_of((uint8_t[REV_KEY_BYTES]){[7] = 2, '_'}, REV_KEY_BYTES)));
+}
+
 /* --- what a load finds --- */
 
 static void sum_leases(void *arg, struct bytes key, int64_t lease)
@@ -709,14 +744,17 @@ static void a_load_makes_the_index_that_the_writer_had_or_fails_cleanly(void **s
 {
     struct kit *k = *state;
     char key[24];
+    mvcc_entry_begin(k->m);
+    assert_int_equal(mvcc_write_put(k->m, S("first"), S(""), 1, NULL), 0);
     for (int i = 0; i < 1500; i++) {
-        if (i % 3 == 0) mvcc_entry_begin(k->m);
         (void)snprintf(key, sizeof key, "%0*d", 1 + i % 1100 % 17, i % 1100);
         assert_int_equal(mvcc_write_put(k->m, S(key), S(key), i % 3, NULL), 0);
         if (i % 7 == 0) kit_erase(k, S(key), BYTES_EMPTY);
         if (i % 7 == 1) assert_int_equal(mvcc_write_put(k->m, S(key), S(""), 5, NULL), 0);
         if (i % 3 == 2) kit_seal(k);
+        if (i % 3 == 2) mvcc_entry_begin(k->m);
     }
+    kit_seal(k);
     kit_commit(k);
     spy_on(k);
     test_heap_every_failure(load_again, k);
@@ -815,6 +853,8 @@ int main(void)
         T(a_load_makes_the_index_that_the_writer_had_or_fails_cleanly),
         T(a_load_starts_at_the_highest_revision_of_rows_and_marks),
         T(a_load_names_what_it_refuses),
+        T(damage_behind_a_full_portion_or_at_the_mark_is_passed_too),
+        T(an_entry_may_mark_again_only_further_on),
     };
     return cmocka_run_group_tests_name("mvcc compaction", tests, NULL, NULL);
 }

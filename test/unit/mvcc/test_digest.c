@@ -70,11 +70,43 @@ static void the_formula_is_fixed(void **state)
     assert_int_equal(digest_of("1", "2", 0).changes, UINT64_C(0x39eea3412c439d2d));
 }
 
+static uint64_t changes_with(int64_t wrong_at, int64_t compact, int64_t marked_at)
+{
+    struct kit k;
+    kit_init(&k);
+    for (int64_t rev = 2; rev < 200; rev++) {
+        (void)kit_put(&k, "a", rev == wrong_at ? "x" : "1");
+        if (rev == marked_at) assert_int_equal(kit_compact(&k, compact), 0);
+    }
+    const uint64_t changes = mvcc_digest(k.m).changes;
+    assert_int_equal(k.m->sums.count, 3 - compact / 64); /* no memory for each change */
+    assert_int_equal(kit_compact(&k, 199), 0);
+    assert_int_equal(mvcc_digest(k.m).changes, 0);
+    kit_deinit(&k);
+    return changes;
+}
+
+static void a_compaction_takes_out_the_blocks_of_64_revisions_that_it_touches(void **state)
+{
+    for (int n = 0; n < 8; n++) {
+        const int64_t compact = 63 + n % 2;
+        const int64_t marked_at = n / 2 % 2 == 0 ? compact : 199;
+        const int64_t wrong_at = 127 + n / 4;
+        const bool shows = changes_with(wrong_at, compact, marked_at) !=
+                           changes_with(0, compact, marked_at);
+        assert_int_equal(shows, compact == 63 || wrong_at == 128);
+    }
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
-    const struct CMUnitTest tests[] = {T(a_restart_and_a_compactions_progress_change_nothing),
-                                       T(a_wrong_value_shows_also_when_it_is_overwritten),
-                                       T(a_deletion_takes_its_key_out), T(the_formula_is_fixed)};
+    const struct CMUnitTest tests[] = {
+        T(a_restart_and_a_compactions_progress_change_nothing),
+        T(a_wrong_value_shows_also_when_it_is_overwritten),
+        T(a_deletion_takes_its_key_out),
+        T(the_formula_is_fixed),
+        cmocka_unit_test(a_compaction_takes_out_the_blocks_of_64_revisions_that_it_touches),
+    };
     return cmocka_run_group_tests_name("mvcc digest", tests, NULL, NULL);
 }

@@ -33,6 +33,7 @@ static void begin(void)
     kit_prepare(&k);
     k.alloc = heap.alloc;
     kit_open(&k);
+    k.m->tree.alloc = &k.alloc; /* so that each block of the index can fail */
     kit_put(&k, "a", "3");
     kit_put(&k, "a", "2");
     assert_int_equal(kit_compact(&k, COMPACTED), 0);
@@ -279,6 +280,8 @@ static void test_a_fetch_keeps_nothing_whatever_fails(void **state)
         assert_int_equal(mvcc_fetch_rows(k.m, rows, 3, 999, 0), 3);
     }
     assert_int_equal(mvcc_fetch_rows(k.m, rows, 3, 1, 2), 1);
+    assert_int_equal(mvcc_fetch_rows(k.m, rows, 3, 12, 0), 1); /* the length of the first */
+    assert_int_equal(mvcc_fetch_rows(k.m, rows, 3, 13, 0), 3);
     end();
 }
 
@@ -445,6 +448,7 @@ static void read_lock_late(void *arg)
 static void put_and_mark(void)
 {
     assert_int_equal(kit_compact(&k, kit_put(&k, "e", "6").mod), 0);
+    kit_put(&k, "e", "7");
     kit_commit(&k);
 }
 
@@ -456,7 +460,7 @@ static void test_a_view_of_the_present_follows_a_compaction_that_overtakes_it(vo
         k.m->lock.read = read_lock_late;
         meanwhile = put_and_mark;
         assert_int_equal((of_hash ? mvcc__view_open_hash : mvcc_view_open)(k.m, 0, &v), 0);
-        assert_true(v.rev == CURRENT + 1 && v.current == v.rev && v.compacted == v.rev);
+        assert_true(v.rev == CURRENT + 2 && v.current == v.rev && v.compacted == v.rev - 1);
         assert_true(kit_work(&k) && kit_work(&k));
         put_and_mark();
         assert_false(kit_work(&k));
@@ -546,6 +550,69 @@ static void test_a_store_is_freshly_raised_until_it_has_finished_that_compaction
     end();
 }
 
+static void test_a_step_of_pruning_that_lacks_memory_is_repeated(void **state)
+{
+    struct mvcc_compact *c = NULL;
+    struct mvcc_portion *p = NULL;
+    char text[64];
+    begin();
+    kit_put(&k, "a", "6");
+    assert_int_equal(mvcc_compact_begin(k.m, &c), 0);
+    while (p == NULL)
+        assert_in_range(mvcc_compact_list(c, 9, &p, NULL), 0, 1);
+    mvcc_portion_free(p);
+    heap.fail_at = heap.allocation_count + 1;
+    assert_int_equal(mvcc_compact_prune(c, 9), E_NOMEM);
+    assert_int_equal(mvcc_compact_prune(c, 9), 0);
+    mvcc_compact_end(c);
+    assert_string_equal(kit_all(&k, MARK, text, sizeof text), "a=4 ");
+    end();
+}
+
+static void test_a_pin_counts_in_whichever_slot_it_is(void **state)
+{
+    struct mvcc_pin *pins[2 * PINS_PER_BLOCK];
+    const size_t count = sizeof pins / sizeof pins[0];
+    begin();
+    for (size_t kept = 0; kept < count; kept++) {
+        for (size_t i = 0; i < count; i++)
+            pins[i] = mvcc__pin_take(k.m, MARK);
+        for (size_t i = 1; i < count; i++)
+            mvcc__pin_drop(pins[(kept + i) % count]);
+        assert_true(mvcc__pins_taken(k.m) && mvcc__pins_below(k.m, MARK + 1, 0));
+        mvcc__pin_drop(pins[kept]);
+    }
+    kit_swap(&k);
+    end();
+}
+
+/* A row that only a later transaction has is the reader's fault. One that none has is damage. */
+static void test_each_way_to_read_a_row_looks_again_before_it_reports_damage(void **state)
+{
+    const struct backend *b = &k.backend.face;
+    struct backend_read *early = NULL;
+    struct mvcc_view v;
+    struct bytes kv;
+    begin();
+    assert_int_equal(b->read_begin(b->arg, &early, NULL), 0);
+    kit_commit(&k);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    v.read = early;
+    for (uint32_t n = 0; n < 9; n++) {
+        const struct mvcc_row row = {.mod = CURRENT, .sub = n / 3 == 1};
+        k.backend.fail_in = n / 3 == 2 ? 3 : 0;
+        const int rc = n % 3 == 0   ? mvcc_view_kv(&v, &row, &kv, &k.em)
+                       : n % 3 == 1 ? mvcc_view_lease(&v, &row, &(int64_t){0}, &k.em)
+                                    : mvcc_view_part(&v, &row, 0, &(struct backend_part){0}, &k.em);
+        assert_int_equal(rc, n < 3 ? E_INTR : n < 6 ? E_CORRUPT : E_NOMEM);
+        assert_non_null(strstr(k.em.text, n < 3   ? "revision 8,0 was read in an outdated"
+                                          : n < 6 ? "revision 8,1 is in the index but missing"
+                                                  : "cannot read the store"));
+    }
+    mvcc_view_close(&v);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -559,6 +626,9 @@ int main(void)
         cmocka_unit_test(test_a_reader_follows_a_replacement_that_overtakes_it),
         cmocka_unit_test(test_a_kept_hold_delays_each_compaction_from_its_mark_on),
         cmocka_unit_test(test_a_store_is_freshly_raised_until_it_has_finished_that_compaction),
+        cmocka_unit_test(test_a_step_of_pruning_that_lacks_memory_is_repeated),
+        cmocka_unit_test(test_a_pin_counts_in_whichever_slot_it_is),
+        cmocka_unit_test(test_each_way_to_read_a_row_looks_again_before_it_reports_damage),
     };
     return cmocka_run_group_tests_name("mvcc: failures", tests, NULL, NULL);
 }

@@ -259,6 +259,7 @@ static void only_a_history_from_the_beginning_reads_on_to_the_end_of_the_table(v
     assert_string_equal(read_span(1, 2), "2.0a ");
     assert_string_equal(read_span(0, 2), "2.0a E_CORRUPT");
     assert_non_null(strstr(k.em.text, "cannot read the store"));
+    assert_int_equal(kit_hash(&k, 2, &(struct mvcc_hash_answer){0}), E_CORRUPT);
     assert_string_equal(read_span(LAST, LAST), "E_CORRUPT");
     assert_string_equal(spy.calls, "seek9 ");
     assert_non_null(strstr(k.em.text, "cannot read the store"));

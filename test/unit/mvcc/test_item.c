@@ -53,7 +53,9 @@ static void billions_of_revisions_may_lie_between(void **state)
 {
     for (int64_t deleted = INT64_C(4) + UINT32_MAX; deleted < INT64_C(8) + UINT32_MAX; deleted++) {
         struct test_heap h;
-        check_and_free(&h, put_and_deleted(&h, deleted), deleted);
+        struct mvcc_item *it = put_and_deleted(&h, deleted);
+        assert_int_equal(h.allocation_count, deleted - 5 > UINT32_MAX ? 2 : 1);
+        check_and_free(&h, it, deleted);
     }
 }
 
@@ -158,6 +160,7 @@ static bool prune(struct test_heap *h, struct mvcc_item *it, struct plain *p, in
     assert_int_equal(h->allocation_count - allocations, rc == 1 && p->end - p->first > 1);
     if (rc == 1) mvcc__item_prune_store(it, &ch);
     mvcc__item_settle(&h->alloc, &ch);
+    if (rc == 1) assert_int_equal(mvcc__item_prune_plan(&h->alloc, it, rev, &ch), 0);
     return rc < 2;
 }
 

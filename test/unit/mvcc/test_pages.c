@@ -230,6 +230,45 @@ static void threads_share_the_bookmarks(void **state)
     }
 }
 
+/* Ends a page with `count`. Returns the count of the bookmark that it then finds, or 0. */
+static uint64_t mark(struct mvcc *m, int64_t rev, struct bytes key, struct bytes end,
+                     uint64_t count)
+{
+    struct mvcc_view v = {.m = m, .rev = rev, .current = 99};
+    struct mvcc_bookmark found = {.count = 0};
+    struct mvcc_range r;
+    mvcc_range_init(&r, &v, &(struct mvcc_range_opts){.key = key, .end = end, .limit = 1});
+    r.count = count;
+    mvcc__bookmark_put(&r);
+    (void)mvcc__bookmark_get(&r, &found);
+    return found.count;
+}
+
+static void a_page_of_a_long_list_in_the_past_finds_the_nearest_bookmark(void **state)
+{
+    enum { MANY = BOOKMARK_KEYS_MIN, MOST = BOOKMARK_KEY_BYTES_MAX };
+    static const uint8_t zeros[MOST + 1];
+    static const size_t LENGTHS[] = {0, 1, MOST, MOST + 1};
+    struct mvcc *m = ((struct kit *)*state)->m;
+    for (int64_t n = 0; n < 16; n++) {
+        const struct bytes key = bytes_of(zeros, LENGTHS[n / 4]);
+        const struct bytes end = bytes_of(zeros, LENGTHS[n % 4]);
+        assert_int_equal(mark(m, 1 + n, key, end, MANY),
+                         n / 4 % 3 != 0 && n % 4 % 3 != 0 ? MANY : 0);
+    }
+    assert_int_equal(mark(m, 99, S("a"), S("z"), MANY), 0);
+    assert_int_equal(mark(m, 98, S("a"), S("z"), MANY - 1), 0);
+    for (const char *key = "dbc"; *key != '\0'; key++)
+        assert_int_equal(mark(m, 98, bytes_of(key, 1), S("z"), MANY + (uint64_t)*key), MANY + *key);
+    assert_int_equal(mark(m, 98, S("cc"), S("z"), 0), MANY + 'c');
+    assert_int_equal(mark(m, 98, S("a"), S("z"), 0) + mark(m, 98, S("c"), S("y"), 0), 0);
+    for (int64_t rev = 20; rev < 20 + BOOKMARKS - 1; rev++)
+        (void)mark(m, rev, S("a"), S("z"), MANY);
+    assert_int_equal(mark(m, 98, S("d"), S("z"), 0), MANY + 'c'); /* the older ones are gone */
+    m->bookmarks.busy = true;
+    assert_int_equal(mark(m, 98, S("d"), S("z"), MANY), 0);
+}
+
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -244,6 +283,8 @@ int main(void)
         T(a_long_end_gets_no_bookmark),
         T(a_bookmark_too_far_back_is_given_up),
         T(threads_share_the_bookmarks),
+        cmocka_unit_test_setup_teardown(
+            a_page_of_a_long_list_in_the_past_finds_the_nearest_bookmark, kit_setup, kit_teardown),
     };
     return cmocka_run_group_tests_name("mvcc pages", tests, NULL, NULL);
 }

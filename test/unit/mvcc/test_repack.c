@@ -101,6 +101,16 @@ static void a_pass_that_lacks_memory_is_completed_by_the_next(void **state)
     assert_true(kit_work(&k));
     assert_int_equal(k.m->moves, 0);
     alloc_free(k.m->tree.alloc, large, LARGE_BYTES);
+    const size_t used = k.m->slabs.used_bytes;
+    const size_t used_at_most = 8 * (mvcc_index_bytes(k.m) - used - (1 << 20));
+    for (size_t bytes = used_at_most - used; bytes <= used_at_most - used + 8; bytes += 8) {
+        large = alloc_new(k.m->tree.alloc, bytes);
+        mvcc__repack_begin(k.m);
+        assert_int_equal(k.m->repack.moving, used + bytes == used_at_most);
+        mvcc__repack_end(k.m);
+        assert_true(list_empty(&k.m->slabs.leaving));
+        alloc_free(k.m->tree.alloc, large, bytes);
+    }
 
     heap.fail_at = heap.allocation_count + 1;
     mvcc__repack_begin(k.m);
@@ -110,7 +120,11 @@ static void a_pass_that_lacks_memory_is_completed_by_the_next(void **state)
     assert_true(mvcc__repack_step(k.m, 100));
     mvcc__repack_end(k.m);
     mvcc__repack_begin(k.m);
-    while (mvcc__repack_step(k.m, 100)) {}
+    size_t steps = 0;
+    while (mvcc__repack_step(k.m, 1000))
+        steps++;
+    assert_in_range(steps, 1, KEYS / KEPT_EVERY / 1000);
+    assert_false(k.m->repack.moving);
     expect_dense(&k);
     check_and_end(&k, &heap);
 }

@@ -411,6 +411,10 @@ static void a_run_of_nothing_but_large_rows_is_bulk(void **state)
     kit_put(k, "a", large);
     kit_put(k, "b", "small");
     assert_false(commits_bulk(k));
+    for (size_t less = 0; less < 2; less++) {
+        kit_put(k, "a", large + 11 + less); /* with its other fields, a row of 4096 - less bytes */
+        assert_int_equal(commits_bulk(k), less == 0);
+    }
     mvcc_entry_begin(k->m);
     kit_write(k, "a", large);
     assert_int_equal(mvcc_table_put(k->m, TABLE_ALARM, S("x"), BYTES_EMPTY), 0);
@@ -521,11 +525,13 @@ static void a_row_is_read_again_before_the_store_is_called_damaged(void **state)
     assert_int_equal(mvcc_write_kv(k->m, &stored, true, &kv, &k->em), 0);
     kit_commit(k);
     assert_int_equal(mvcc_write_kv(k->m, &frozen, true, &kv, &k->em), 0);
+    assert_string_equal(k->em.text, "");
     assert_int_equal(damage_reports, 0);
     const struct mvcc_row missing = {.mod = frozen.mod, .sub = 1};
     assert_int_equal(mvcc_write_kv(k->m, &missing, true, &kv, &k->em), E_CORRUPT);
     assert_int_equal(damage_reports, 1);
     kit_seal(k);
+    assert_true(mvcc_write_rests(k->m));
     struct mvcc_view v;
     assert_int_equal(mvcc_view_open(k->m, 0, &v), 0);
     assert_int_equal(mvcc__view_deletion(&v, &stored, &kv, &k->em), E_CORRUPT);
@@ -651,6 +657,93 @@ static void a_comparison_reads_only_the_parts_of_a_value_that_it_needs(void **st
     mvcc_view_close(&v);
 }
 
+static void a_comparison_finds_the_first_difference_and_reads_on_only_if_it_must(void **state)
+{
+    static const char TEXT[] = "the quick brown fox jumps over the lazy dog, and then back";
+    static char text[2 * BACKEND_PART_BYTES];
+    struct kit *k = *state;
+    struct mvcc_view v;
+    const struct mvcc_row row = kit_put(k, "a", TEXT);
+    memset(text, 'x', sizeof text - 1);
+    const struct mvcc_row long_row = kit_put(k, "key", text);
+    kit_commit(k);
+    parted = &k->backend.face;
+    k->backend.face.get_part = get_part;
+    assert_int_equal(mvcc_view_open(k->m, 0, &v), 0);
+    for (size_t at = 0; at < sizeof TEXT; at++) {
+        char like[sizeof TEXT];
+        memcpy(like, TEXT, sizeof TEXT);
+        like[at] = '!';
+        struct mvcc_value value = {.like = bytes_of(like, sizeof like), .beyond = 1};
+        mvcc_view_rest(&v);
+        k->backend.fail_in = 3; /* a transaction and one read are enough */
+        assert_int_equal(mvcc_view_value(&v, &row, &value, NULL), 0);
+        assert_true(value.common == at && bytes_eq(value.start, S(TEXT)));
+    }
+    enum { GLANCE = 2 * BACKEND_GLANCE_BYTES - 15, PART = BACKEND_PART_BYTES - 15 };
+    static const size_t CASES[][3] = {{GLANCE - 9, 9, GLANCE},
+                                      {GLANCE - 9, 10, PART},
+                                      {0, BACKEND_GLANCE_BYTES - 1, GLANCE},
+                                      {0, BACKEND_GLANCE_BYTES, PART}};
+    k->backend.fail_in = 0;
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct mvcc_value value = {.like = bytes_of(text, CASES[i][0]), .beyond = CASES[i][1]};
+        assert_int_equal(mvcc_view_value(&v, &long_row, &value, NULL), 0);
+        assert_int_equal(value.start.len, CASES[i][2]);
+    }
+    mvcc_view_close(&v);
+}
+
+static void the_index_knows_the_length_and_the_lease_of_a_newest_row(void **state)
+{
+    struct kit *k = *state;
+    for (int64_t lease = 1; lease <= 3; lease++) {
+        mvcc_entry_begin(k->m);
+        assert_int_equal(mvcc_write_put(k->m, S("a"), S("v"), lease, NULL), 0);
+        kit_seal(k);
+        for (int64_t rev = 2; rev <= lease + 1; rev++) {
+            struct mvcc_view v;
+            struct mvcc_range r;
+            struct mvcc_row row;
+            assert_int_equal(mvcc_view_open(k->m, rev, &v), 0);
+            mvcc_range_init(&r, &v, &(struct mvcc_range_opts){.key = S("a")});
+            kit_range_run(k, &r, 1);
+            assert_int_equal(mvcc_view_get(&v, S("a"), &row), 0);
+            assert_int_equal(row.kv_bytes, rev == lease + 1 ? 14 : 0);
+            assert_int_equal(mvcc_range_row(&r, 0)->kv_bytes, row.kv_bytes);
+            assert_true(row.kv_bytes == 0 || (row.lease == lease && r.rows->lease == lease));
+            mvcc_range_deinit(&r);
+            mvcc_view_close(&v);
+        }
+    }
+}
+
+static bool never_cached(struct backend_read *r, struct bytes key)
+{
+    assert_int_equal(key.len, REV_KEY_BYTES);
+    return false;
+}
+
+static void a_run_has_exactly_its_rows_and_they_never_wait_for_the_disk(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_view v;
+    struct bytes kv;
+    const struct mvcc_row stored = kit_put(k, "a", "1");
+    kit_commit(k);
+    const struct mvcc_row in_run = kit_put(k, "b", "1");
+    kit_del(k, "a");
+    assert_int_equal(mvcc_view_open(k->m, 0, &v), 0);
+    for (uint32_t n = 0; n < 12; n++) {
+        assert_int_equal(mvcc__pair_find(v.pair, n / 2, n % 2, &kv), n == 2 * 3);
+        assert_int_equal(mvcc__pair_find_tomb(v.pair, n / 2, n % 2, &kv), n == 2 * 4);
+    }
+    assert_true(mvcc_view_is_cached(&v, &stored));
+    k->backend.face.is_cached = never_cached;
+    assert_true(mvcc_view_is_cached(&v, &in_run) && !mvcc_view_is_cached(&v, &stored));
+    mvcc_view_close(&v);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -682,6 +775,9 @@ int main(void)
         T(history_joins_backend_and_runs),
         T(only_short_puts_share_a_hold_of_the_index_lock),
         T(a_comparison_reads_only_the_parts_of_a_value_that_it_needs),
+        T(a_comparison_finds_the_first_difference_and_reads_on_only_if_it_must),
+        T(the_index_knows_the_length_and_the_lease_of_a_newest_row),
+        T(a_run_has_exactly_its_rows_and_they_never_wait_for_the_disk),
     };
     return cmocka_run_group_tests_name("mvcc store", tests, NULL, NULL);
 }

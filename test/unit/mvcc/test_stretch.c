@@ -158,6 +158,27 @@ static void a_replaced_store_keeps_no_sums(void **state)
     assert_int_equal(bytes_left_of_a_replaced_store(false), bytes_left_of_a_replaced_store(true));
 }
 
+static void a_stretch_has_at_most_64_rows_and_128_kib_and_is_found_at_its_start(void **state)
+{
+    /* The bytes of each row, and the rows of a full stretch. */
+    static const uint32_t CASES[][2] = {{1, 64}, {32768, 4}, {32769, 3}, {200000, 1}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        const uint32_t rows = CASES[i][1];
+        struct mvcc_stretches s;
+        mvcc__stretches_init(&s, &plain_heap, 9, 0);
+        for (uint32_t n = 1; n <= 3 * rows; n++)
+            mvcc__stretches_add(
+                &s, (struct mvcc_stretch){.end = {0, n}, .bytes = CASES[i][0], .rows = 1}, 0);
+        mvcc__stretches_close(&s, 0);
+        for (uint32_t n = 0; n <= 3 * rows; n++) {
+            const struct mvcc_stretch *found = mvcc__stretches_at(&s, (struct mvcc_rev){0, n});
+            assert_int_equal(found != NULL ? found->rows : 0,
+                             n % rows == 0 && n < 3 * rows ? rows : 0);
+        }
+        mvcc__stretches_deinit(&s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -166,6 +187,7 @@ int main(void)
         cmocka_unit_test(a_store_whose_keys_are_all_skipped_has_one_hash),
         cmocka_unit_test(skipping_changes_neither_hash_nor_rows_nor_index),
         cmocka_unit_test(a_replaced_store_keeps_no_sums),
+        cmocka_unit_test(a_stretch_has_at_most_64_rows_and_128_kib_and_is_found_at_its_start),
     };
     return cmocka_run_group_tests_name("mvcc/stretch", tests, NULL, NULL);
 }

@@ -276,7 +276,7 @@ static const char *shape(void)
 /* The keys count from 0. With `failing`, each allocation fails once. */
 static void build(int count, bool failing)
 {
-    static struct mvcc_sort_ref refs[2 * NODE_FILL * NODE_FILL];
+    static struct mvcc_sort_ref refs[3 * NODE_FILL * NODE_FILL];
     test_heap_init(&heap);
     tree = (struct mvcc_tree){.alloc = &heap.alloc};
     for (int i = 0; i < count; i++)
@@ -308,7 +308,17 @@ static void insert(int number)
         assert_int_equal(heap.live_blocks, blocks);
     }
     heap.fail_at = 0;
+    mvcc__spare_free(&tree, &spare);
+    assert_int_equal(mvcc__tree_reserve(&tree, &p, &spare), 0);
     mvcc__tree_insert(&tree, &p, &spare, new_item(number));
+}
+
+static void take(int number)
+{
+    struct mvcc_path p = path_to(number);
+    struct mvcc_item *it = p.leaf->items[p.slot];
+    mvcc__tree_remove(&tree, &p);
+    mvcc__item_free(&heap.alloc, it);
 }
 
 static void a_bulk_build_fills_its_nodes_evenly(void **state)
@@ -316,8 +326,13 @@ static void a_bulk_build_fills_its_nodes_evenly(void **state)
     static const struct {
         int keys;
         const char *shape;
-    } CASES[] = {{1, "1 "},       {56, "56 "},        {57, "29 28 "},
-                 {112, "56 56 "}, {113, "38 38 37 "}, {56 * 56 + 1, "29 28 "}};
+    } CASES[] = {{1, "1 "},
+                 {56, "56 "},
+                 {57, "29 28 "},
+                 {112, "56 56 "},
+                 {113, "38 38 37 "},
+                 {56 * 56, "56 "},
+                 {112 * 56 + 1, "38 38 37 "}};
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
         build(CASES[i].keys, true);
         expect_shape_and_free(CASES[i].shape);
@@ -356,14 +371,20 @@ static void a_node_that_is_too_small_is_merged_or_evened_out(void **state)
         build(keys, false);
         const struct mvcc_branch *root = tree.root;
         const struct mvcc_item *border = root->low[1];
-        for (int n = 0; tree.root == root && root->low[1] == border; n++) {
-            struct mvcc_path p = path_to(from_left ? n : keys - 1 - n);
-            struct mvcc_item *it = p.leaf->items[p.slot];
-            mvcc__tree_remove(&tree, &p);
-            mvcc__item_free(&heap.alloc, it);
-        }
+        for (int n = 0; tree.root == root && root->low[1] == border; n++)
+            take(from_left ? n : keys - 1 - n);
         expect_shape_and_free(CASES[i / 2].shape);
     }
+}
+
+static void a_tree_without_keys_holds_no_memory(void **state)
+{
+    build(2, false);
+    take(0);
+    assert_string_equal(shape(), "1 ");
+    take(1);
+    assert_null(tree.root);
+    test_heap_check_empty(&heap);
 }
 
 static void any_leaf_can_be_replaced_by_a_copy(void **state)
@@ -431,6 +452,7 @@ int main(void)
         cmocka_unit_test(a_node_that_is_too_small_is_merged_or_evened_out),
         cmocka_unit_test(any_leaf_can_be_replaced_by_a_copy),
         cmocka_unit_test(a_count_steps_over_the_largest_subtree_that_it_may),
+        cmocka_unit_test(a_tree_without_keys_holds_no_memory),
     };
     return cmocka_run_group_tests_name("mvcc tree", tests, NULL, NULL);
 }

@@ -3,6 +3,7 @@
 
 #include "base/endian.h"
 #include "base/prng.h"
+#include "mvcc/values.h"
 
 enum { ROWS = 300, NEAR_REVISIONS = 64, VALUE_BYTES_MAX = 30000 };
 
@@ -131,6 +132,7 @@ static void ask(struct backend_read *r, struct bytes key, enum backend_ask what)
 {
     const size_t ahead = what == BACKEND_ASK_LEAVES ? AHEAD : AHEAD / 2;
     assert_int_equal(reads, asks[what] > ahead ? asks[what] - ahead : 0);
+    assert_int_equal(key.len, REV_KEY_BYTES);
     asks[what]++;
 }
 
@@ -155,6 +157,50 @@ static void a_fetch_asks_for_a_few_rows_ahead(void **state)
     kit_deinit(&k);
 }
 
+static size_t glance_bytes;
+
+static int glance(struct backend_read *r, struct bytes key, size_t offset,
+                  struct backend_part *part)
+{
+    const size_t most = part->glance ? glance_bytes : SIZE_MAX;
+    const int rc = backend_get_part(&real, r, key, offset, part);
+    if (part->bytes.len > most) part->bytes.len = most;
+    return rc;
+}
+
+/* Two pairs differ in their first byte, and the values of a pair only in their last. */
+static void the_order_does_not_depend_on_where_a_glance_ends(void **state)
+{
+    struct kit k;
+    struct mvcc_view v;
+    kit_init(&k);
+    real = k.backend.face;
+    k.backend.face.get_part = glance;
+    for (int i = 0; i < 4; i++) {
+        (void)snprintf(values[0], sizeof *values, "%d%02000d", i % 2, 3 - i);
+        (void)kit_put(&k, (char[]){(char)('a' + i), '\0'}, values[0]);
+    }
+    kit_commit(&k);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    struct mvcc_range_opts o = {.key = ALL_KEYS, .end = ALL_KEYS, .target = MVCC_SORT_VALUE};
+    for (glance_bytes = 1; glance_bytes < BACKEND_GLANCE_BYTES; glance_bytes++) {
+        struct mvcc_range r;
+        size_t most_spent = 0;
+        o.order = glance_bytes % 7 == 0 ? MVCC_SORT_DESCEND : MVCC_SORT_ASCEND;
+        mvcc_range_init(&r, &v, &o);
+        while (mvcc_range_step(&r, 1, &k.em) == 1) {
+            if (mvcc_values_spent(r.values) > most_spent) most_spent = mvcc_values_spent(r.values);
+        }
+        assert_int_equal(most_spent, 1 + 2002 / MVCC_BYTES_PER_ROW);
+        for (size_t i = 0; i < 4; i++)
+            assert_int_equal(*mvcc_range_row(&r, i)->key,
+                             "cadb"[o.order == MVCC_SORT_ASCEND ? i : 3 - i]);
+        mvcc_range_deinit(&r);
+    }
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -162,6 +208,7 @@ int main(void)
         cmocka_unit_test(several_long_beginnings_take_few_rounds),
         cmocka_unit_test(values_are_read_in_the_order_of_the_store),
         cmocka_unit_test(a_fetch_asks_for_a_few_rows_ahead),
+        cmocka_unit_test(the_order_does_not_depend_on_where_a_glance_ends),
     };
     return cmocka_run_group_tests_name("mvcc values", tests, NULL, NULL);
 }

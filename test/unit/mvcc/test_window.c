@@ -396,6 +396,33 @@ static void only_so_many_sorts_by_value_run_at_once_and_an_entry_never_waits(voi
     kit_deinit(&k);
 }
 
+static void a_row_that_is_thinned_out_or_let_go_is_not_forgotten(void **state)
+{
+    struct kit k;
+    struct mvcc_view v;
+    struct mvcc_range r;
+    char key[16];
+    kit_init(&k);
+    for (uint64_t i = 0; i <= WINDOW; i++)
+        kit_put(&k, key_of(i, key), "v");
+    kit_del(&k, key);
+    assert_int_equal(mvcc_view_open(k.m, 0, &v), 0);
+    struct mvcc_range_opts o = {
+        .key = ALL_KEYS, .end = ALL_KEYS, .limit = 1, .target = MVCC_SORT_MOD};
+    mvcc_range_init(&r, &v, &o);
+    kit_range_run(&k, &r, WINDOW); /* no row follows the thinning */
+    assert_true(r.more);
+    mvcc_range_deinit(&r);
+    o = (struct mvcc_range_opts){.key = ALL_KEYS, .end = ALL_KEYS, .window = WINDOW};
+    mvcc_range_init(&r, &v, &o);
+    assert_int_equal(mvcc_range_step(&r, 1, NULL), 1);
+    kit_range_run(&k, &r, WINDOW);
+    assert_true(mvcc_range_let_go(&r));
+    mvcc_range_deinit(&r);
+    mvcc_view_close(&v);
+    kit_deinit(&k);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -406,6 +433,7 @@ int main(void)
         cmocka_unit_test(all_options_agree_with_a_plain_sort),
         cmocka_unit_test(a_range_takes_the_steps_and_the_memory_that_its_answer_needs),
         cmocka_unit_test(only_so_many_sorts_by_value_run_at_once_and_an_entry_never_waits),
+        cmocka_unit_test(a_row_that_is_thinned_out_or_let_go_is_not_forgotten),
     };
     return cmocka_run_group_tests_name("mvcc window", tests, NULL, NULL);
 }
