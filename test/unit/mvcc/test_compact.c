@@ -233,6 +233,17 @@ static void an_emptied_store_knows_both_of_its_hashes(void **state)
     assert_int_equal(after.hash, before.other_hash);
 }
 
+static void an_emptied_store_without_compacted_rows_has_one_hash(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_hash_answer answer = {0};
+    kit_compact(k, 1);
+    kit_put(k, "a", "1");
+    kit_del(k, "a");
+    assert_int_equal(kit_hash(k, 0, &answer), 0);
+    assert_int_equal(answer.other_hash, answer.hash);
+}
+
 static void a_hash_holds_back_compaction(void **state)
 {
     struct kit *k = *state;
@@ -622,6 +633,18 @@ static void a_later_job_counts_an_unchanged_leaf_as_one_key(void **state)
     }
 }
 
+static void a_deletion_at_one_mark_goes_at_the_next_though_its_leaf_is_unchanged(void **state)
+{
+    struct kit *k = *state;
+    put_keys(k, 130, "1");
+    put_keys(k, 130, "2");
+    kit_del(k, "0001");
+    assert_string_equal(portions(k, 4, 1), "- - - - 131 ");
+    (void)portions(k, kit_put(k, "z", "").mod, 1);
+    assert_int_equal(last_sum.rows, 1);
+    assert_int_equal(mvcc_key_count(k->m), 130);
+}
+
 static void a_job_that_passed_damage_leaves_neither_hash_nor_sums(void **state)
 {
     enum { KEYS = 4100 }; /* more than one hold of the lock searches */
@@ -855,6 +878,8 @@ int main(void)
         T(a_load_names_what_it_refuses),
         T(damage_behind_a_full_portion_or_at_the_mark_is_passed_too),
         T(an_entry_may_mark_again_only_further_on),
+        T(a_deletion_at_one_mark_goes_at_the_next_though_its_leaf_is_unchanged),
+        T(an_emptied_store_without_compacted_rows_has_one_hash),
     };
     return cmocka_run_group_tests_name("mvcc compaction", tests, NULL, NULL);
 }

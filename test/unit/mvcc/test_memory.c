@@ -193,6 +193,7 @@ static void a_read_beyond_a_row_of_a_run_is_reported(void **state)
         memset(rows[i], 0, ROW_BYTES);
         mvcc__run_publish(run);
     }
+    assert_in_range(heap.live_bytes, 1, 8192); /* a run begins with a small chunk */
     for (size_t i = 0; i < ROWS; i++)
         assert_read_is_reported(rows[i] + ROW_BYTES);
     mvcc__run_unref(run);

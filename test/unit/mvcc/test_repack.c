@@ -124,7 +124,7 @@ static void a_pass_that_lacks_memory_is_completed_by_the_next(void **state)
     while (mvcc__repack_step(k.m, 1000))
         steps++;
     assert_in_range(steps, 1, KEYS / KEPT_EVERY / 1000);
-    assert_false(k.m->repack.moving);
+    assert_true(!k.m->repack.moving && k.m->repack.key == NULL);
     expect_dense(&k);
     check_and_end(&k, &heap);
 }

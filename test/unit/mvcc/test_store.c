@@ -744,6 +744,54 @@ static void a_run_has_exactly_its_rows_and_they_never_wait_for_the_disk(void **s
     mvcc_view_close(&v);
 }
 
+static void a_table_gets_the_shortest_key_and_value(void **state)
+{
+    struct kit *k = *state;
+    struct bytes value = BYTES_EMPTY;
+    const struct mvcc_row row = kit_put(k, "a", "1");
+    mvcc_entry_begin(k->m);
+    assert_int_equal(mvcc_table_put(k->m, TABLE_LEASE, S("k"), S("v")), 0);
+    kit_seal(k);
+    kit_commit(k);
+    mvcc_entry_begin(k->m);
+    assert_int_equal(mvcc_write_kv(k->m, &row, true, &value, NULL), 0);
+    assert_int_equal(k->backend.face.get(k->m->read, TABLE_LEASE, S("k"), &value), 0);
+    assert_true(bytes_eq(value, S("v"))); /* mvcc_free() ends the writer's transaction */
+}
+
+static void revision_one_is_a_revision_like_any_other(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_hash_answer answer = {0};
+    struct mvcc_view v;
+    kit_put(k, "a", "1");
+    assert_int_equal(kit_hash(k, 1, &answer), 0);
+    assert_int_equal(answer.hash_rev, 1);
+    mvcc_entry_begin(k->m);
+    assert_int_equal(mvcc_view_open_entry(k->m, 1, &v), 0);
+    kit_seal(k);
+    assert_int_equal(kit_compact(k, 2), 0);
+    kit_commit(k);
+    assert_int_equal(kit_hash(k, 1, &answer), E_COMPACTED);
+    assert_false(kit_work(k));
+    mvcc_view_close(&v);
+}
+
+static void a_key_that_was_moved_is_read_from_its_row_and_checked(void **state)
+{
+    struct kit *k = *state;
+    struct mvcc_row row = kit_put(k, "ab", "1");
+    struct mvcc_view v;
+    struct bytes key;
+    row.moves = 1;
+    assert_int_equal(mvcc_view_open(k->m, 0, &v), 0);
+    assert_int_equal(mvcc_view_lock_keys(&v), 0);
+    for (row.key_len = 1; row.key_len <= 2; row.key_len++)
+        assert_int_equal(mvcc_view_key(&v, &row, &key), row.key_len == 2 ? 0 : E_CORRUPT);
+    mvcc_view_unlock_keys(&v);
+    mvcc_view_close(&v);
+}
+
 int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, kit_setup, kit_teardown)
@@ -778,6 +826,9 @@ int main(void)
         T(a_comparison_finds_the_first_difference_and_reads_on_only_if_it_must),
         T(the_index_knows_the_length_and_the_lease_of_a_newest_row),
         T(a_run_has_exactly_its_rows_and_they_never_wait_for_the_disk),
+        T(a_table_gets_the_shortest_key_and_value),
+        T(revision_one_is_a_revision_like_any_other),
+        T(a_key_that_was_moved_is_read_from_its_row_and_checked),
     };
     return cmocka_run_group_tests_name("mvcc store", tests, NULL, NULL);
 }

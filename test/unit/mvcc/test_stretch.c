@@ -47,13 +47,18 @@ static uint32_t compact(struct kit *k, int64_t back)
     return hashes[0].hash;
 }
 
-static void fill(struct kit *k, bool reads_all)
+static void begin(struct kit *k, bool reads_all)
 {
     kit_prepare(k);
     plain_next = k->backend.face.next;
     k->backend.face.next = counted_next;
     k->opts.compaction_reads_all = reads_all;
     kit_open(k);
+}
+
+static void fill(struct kit *k, bool reads_all)
+{
+    begin(k, reads_all);
     for (uint64_t i = 0; i < KEYS; i++)
         put(k, i * 7 % KEYS);
     compact(k, 0);
@@ -179,6 +184,33 @@ static void a_stretch_has_at_most_64_rows_and_128_kib_and_is_found_at_its_start(
     }
 }
 
+/* Each letter is put, and each full stop is a compaction. Returns the hash of the last. */
+static uint32_t hash_of_long_rows(size_t value_bytes, bool reads_all)
+{
+    static char value[100001];
+    uint32_t hash = 0;
+    struct kit k;
+    begin(&k, reads_all);
+    memset(value, 'v', value_bytes);
+    value[value_bytes] = '\0';
+    for (const char *c = "aabcdefghi.ag.e."; *c != '\0'; c++) {
+        if (*c == '.') hash = compact(&k, 0);
+        if (*c != '.') kit_put(&k, (char[]){*c, '\0'}, value);
+    }
+    kit_deinit(&k);
+    return hash;
+}
+
+/* The row that goes is in a stretch of three rows, or of one. The other row that is read is new. */
+static void a_batch_ends_before_a_stretch_that_is_skipped(void **state)
+{
+    for (size_t rows = 1; rows <= 3; rows += 2) {
+        const uint32_t hash = hash_of_long_rows(100000 / rows, true);
+        assert_int_equal(hash_of_long_rows(100000 / rows, false), hash);
+        assert_int_equal(rows_read, rows + 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -188,6 +220,7 @@ int main(void)
         cmocka_unit_test(skipping_changes_neither_hash_nor_rows_nor_index),
         cmocka_unit_test(a_replaced_store_keeps_no_sums),
         cmocka_unit_test(a_stretch_has_at_most_64_rows_and_128_kib_and_is_found_at_its_start),
+        cmocka_unit_test(a_batch_ends_before_a_stretch_that_is_skipped),
     };
     return cmocka_run_group_tests_name("mvcc/stretch", tests, NULL, NULL);
 }

@@ -356,6 +356,13 @@ static void full_nodes_split_in_halves_except_the_leaf_at_the_end(void **state)
     }
 }
 
+static void the_branches_learn_of_a_new_first_key(void **state)
+{
+    build(57, false);
+    insert(-1);
+    expect_shape_and_free("30 28 ");
+}
+
 /* Takes keys from one end until the root's other child is drawn in. */
 static void a_node_that_is_too_small_is_merged_or_evened_out(void **state)
 {
@@ -453,6 +460,7 @@ int main(void)
         cmocka_unit_test(any_leaf_can_be_replaced_by_a_copy),
         cmocka_unit_test(a_count_steps_over_the_largest_subtree_that_it_may),
         cmocka_unit_test(a_tree_without_keys_holds_no_memory),
+        cmocka_unit_test(the_branches_learn_of_a_new_first_key),
     };
     return cmocka_run_group_tests_name("mvcc tree", tests, NULL, NULL);
 }

@@ -126,12 +126,12 @@ static void values_are_read_in_the_order_of_the_store(void **state)
 }
 
 enum { AHEAD = 3 };
-static size_t asks[2];
+static size_t asks[2], ahead;
 
 static void ask(struct backend_read *r, struct bytes key, enum backend_ask what)
 {
-    const size_t ahead = what == BACKEND_ASK_LEAVES ? AHEAD : AHEAD / 2;
-    assert_int_equal(reads, asks[what] > ahead ? asks[what] - ahead : 0);
+    const size_t early = what == BACKEND_ASK_LEAVES ? ahead : ahead / 2;
+    assert_int_equal(reads, asks[what] > early ? asks[what] - early : 0);
     assert_int_equal(key.len, REV_KEY_BYTES);
     asks[what]++;
 }
@@ -148,8 +148,8 @@ static void a_fetch_asks_for_a_few_rows_ahead(void **state)
     k.backend.face.ask = ask;
     for (size_t i = 0; i < COUNT; i++)
         rows[i] = (struct mvcc_row){.mod = 2 + (int64_t)i};
-    for (size_t ahead = 0; ahead <= AHEAD; ahead += AHEAD) {
-        reads = 0;
+    for (ahead = 0; ahead <= AHEAD; ahead++) {
+        reads = asks[0] = asks[1] = 0;
         assert_int_equal(mvcc_fetch_rows(k.m, rows, COUNT, SIZE_MAX, ahead), COUNT);
         assert_int_equal(asks[BACKEND_ASK_LEAVES], ahead > 0 ? COUNT : 0);
         assert_int_equal(asks[BACKEND_ASK_OVERFLOW], ahead > 0 ? COUNT : 0);
