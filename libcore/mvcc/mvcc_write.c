@@ -312,7 +312,6 @@ void mvcc_entry_seal(struct mvcc *m, uint64_t index, uint64_t term)
     m->in_entry = false;
     if (m->sub > 0) atomic_store_explicit(&m->published, m->main, memory_order_release);
     if (m->has_mark) seal_mark(m);
-    m->has_mark = false;
 }
 
 /* --- deleting a range --- */
