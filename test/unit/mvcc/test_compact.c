@@ -781,6 +781,11 @@ static void a_load_makes_the_index_that_the_writer_had_or_fails_cleanly(void **s
     kit_commit(k);
     spy_on(k);
     test_heap_every_failure(load_again, k);
+    for (k->opts.seed = 1; k->opts.seed <= 8; k->opts.seed++) {
+        struct test_heap heap;
+        test_heap_init(&heap);
+        load_again(&heap, k);
+    }
 }
 
 static void a_load_starts_at_the_highest_revision_of_rows_and_marks(void **state)

@@ -193,7 +193,7 @@ static uint32_t hash_of_long_rows(size_t value_bytes, bool reads_all)
     begin(&k, reads_all);
     memset(value, 'v', value_bytes);
     value[value_bytes] = '\0';
-    for (const char *c = "aabcdefghi.ag.e."; *c != '\0'; c++) {
+    for (const char *c = "aabcdefghi.g.e."; *c != '\0'; c++) {
         if (*c == '.') hash = compact(&k, 0);
         if (*c != '.') kit_put(&k, (char[]){*c, '\0'}, value);
     }
