@@ -186,9 +186,8 @@ void node__answer_all(struct node_apply *n, int error)
     answer_waiting(n, &n->limited, error);
     answer_waiting(n, &n->reads, error);
     answer_waiting(n, &n->noted, error);
-    answer_waiting(n, &n->compacting, error);
     answer_waiting(n, &n->committing, error);
-    answer_waiting(n, &n->defrag.waiting, error);
+    node__refuse_store_waits(n, error);
 }
 
 void node__refuse_store_waits(struct node_apply *n, int error)

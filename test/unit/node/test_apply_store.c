@@ -258,7 +258,7 @@ static void test_a_stop_commits_and_begins_nothing_else(void **state)
     DO((put(0), put(0), await('c'), compact(3), empty(1)), "commit=13 +awaited");
     DO((defragment('d', false), read_at('r', 99), await('a')), "");
     DO((node_apply_await_commit(w.apply, waiter('b')), NOTE(NODE_STOPPING), empty(9)),
-       "a:E_STOPPED r:E_STOPPED c:ok+ b:E_STOPPED d:E_STOPPED");
+       "a:E_STOPPED r:E_STOPPED b:E_STOPPED c:E_STOPPED d:E_STOPPED");
     DO(committed(), "commit=14 -awaited");
     DO(committed(), "stopped");
     DO(pass(TICK), "");
