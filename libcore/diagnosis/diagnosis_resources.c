@@ -72,15 +72,15 @@ static void report_nospace(struct diagnosis *d, uint64_t id)
     const struct diagnosis_member *p = NULL;
     for (size_t i = 0; (p = diagnosis__next_up(d, &i)) != NULL && p->id != id;) {}
     const double used = p == NULL ? 0 : percent(counted_bytes(p), quota_of(p));
-    if (p == NULL) {
-        diagnosis__find(d, DIAGNOSIS_BROKEN, NULL,
-                        "check that member's disk and quota; then run `alarm disarm`",
-                        "NOSPACE on %s: puts are refused", name);
-    } else if (has_full_disk(p)) {
+    if (p != NULL && has_full_disk(p)) {
         diagnosis__find(
             d, DIAGNOSIS_BROKEN, NULL,
             "free space on its disk, or enlarge it; if the alarm stays, run `alarm disarm`",
             "NOSPACE on %s: puts are refused, because its disk is full", name);
+    } else if (p == NULL || quota_of(p) <= 0) {
+        diagnosis__find(d, DIAGNOSIS_BROKEN, NULL,
+                        "check that member's disk and quota; then run `alarm disarm`",
+                        "NOSPACE on %s: puts are refused", name);
     } else { /* an alarm does not record its cause */
         diagnosis__find(
             d, DIAGNOSIS_BROKEN, NULL,

@@ -63,7 +63,7 @@ static void an_alarm_gets_its_likely_cause(void **state)
         {.name = "a disabled quota",
          .m = {{.error = "memberID:1 alarm:NOSPACE", .quota = -1}},
          .count = 1,
-         .findings = {"broken -: its store is at 0% of the quota of 0 B"}},
+         .findings = {"broken -: puts are refused | check that member's disk and quota"}},
     };
     EXPECT_ROWS("alarms", ROWS);
 }
