@@ -112,7 +112,8 @@ struct wal_rewrite {
  * A sync alone does not write pages whose write has failed in an earlier process.
  *
  * Owner:   borrows all for the call.
- * Errors:  E_IO the records no longer reach `end`; those of the reader and the disk. */
+ * Errors:  E_IO the records no longer reach `end`; those of the reader, and of the disk except
+ *          E_NOSPACE, so that a log on a full disk still opens. */
 int wal_rewrite(const struct wal_opts *o, const char *dir, const struct wal_rewrite *job,
                 struct errmsg *em);
 
