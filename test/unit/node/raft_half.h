@@ -1,7 +1,7 @@
 /* The raft half of member 1 alone. A case plays its peers, its disk and its apply half, and
  * compares the outputs as text, such as "App>2:10+1 sync:11+1 span:11+1". */
-#ifndef TEST_UNIT_NODE_HALF_H
-#define TEST_UNIT_NODE_HALF_H
+#ifndef TEST_UNIT_NODE_RAFT_HALF_H
+#define TEST_UNIT_NODE_RAFT_HALF_H
 
 #include "log_lines.h"
 #include "node/node_health.h"

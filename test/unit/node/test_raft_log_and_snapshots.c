@@ -2,7 +2,7 @@
 #include "health/health_int.h"
 #include "node/node_space.h"
 
-#include "half.h"
+#include "raft_half.h"
 
 enum { OVERHEAD = 64 }; /* of an entry in memory */
 
@@ -673,5 +673,5 @@ int main(void)
         CASE(a_failure_is_followed_by_one_pause_however_short_a_tick_is),
         CASE(a_donation_runs_for_as_long_as_it_is_asked_for),
     };
-    return cmocka_run_group_tests_name("node: log", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("node: log and snapshots", tests, NULL, NULL);
 }

@@ -2,9 +2,9 @@
 #include "auth/live.h"
 #include "base/endian.h"
 #include "checked_lock.h"
-#include "half.h"
 #include "pb/raftpb.h"
 #include "pb/wire.h"
+#include "raft_half.h"
 
 static int forward(enum raft_entry_type type, size_t bytes, raft_term mark)
 {
@@ -686,5 +686,5 @@ int main(void)
         CASE(a_stop_writes_the_commit_index_and_refuses_everything),
         CASE(outputs_that_nobody_took_are_freed),
     };
-    return cmocka_run_group_tests_name("node: requests", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("node: requests and elections", tests, NULL, NULL);
 }
