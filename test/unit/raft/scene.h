@@ -16,7 +16,7 @@
 #define TELL(call) (SAY("> %s\n", #call), (call), finish(0))
 #define MSG(kind, ...)                                                                             \
     (SAY("> %s %s\n", #kind, #__VA_ARGS__),                                                        \
-     finish(step(&(struct raft_message){RAFT_MSG_##kind, __VA_ARGS__})))
+     finish(step(&(struct raft_message){RAFT_MSG_##kind, .to = status().id, __VA_ARGS__})))
 #define BYTES(literal) bytes_of(literal, sizeof(literal) - 1)
 
 enum { WRITES_MAX = 4, FACTS_MAX = 16, FACT_BYTES_MAX = 64 };

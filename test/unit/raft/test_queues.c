@@ -13,10 +13,11 @@ static uint64_t draw(struct prng *p, uint64_t most)
 static void give_three(raft_index number)
 {
     const struct raft_message all[] = {
-        {RAFT_MSG_HEARTBEAT, .from = 2, .term = 2, .context_len = 1, .context = {(uint8_t)number}},
-        {RAFT_MSG_READ_INDEX_RESP, .from = 2, .term = 2, .index = number,
+        {RAFT_MSG_HEARTBEAT, .to = 1, .from = 2, .term = 2, .context_len = 1,
+         .context = {(uint8_t)number}},
+        {RAFT_MSG_READ_INDEX_RESP, .to = 1, .from = 2, .term = 2, .index = number,
          .entries = entry(2, number + 3), .entry_count = 1},
-        {RAFT_MSG_APP, .from = 2, .term = 2, .log_term = 2, .index = number + 2,
+        {RAFT_MSG_APP, .to = 1, .from = 2, .term = 2, .log_term = 2, .index = number + 2,
          .commit = number + 3, .entries = entry(2, number + 3), .entry_count = 1}};
     for (size_t i = 0; i < 3; i++)
         assert_int_equal(raft_step(r, &all[i]), 0);
@@ -89,8 +90,9 @@ static void test_a_leader_keeps_a_bounded_number_of_reads(void **state)
 
 static void test_a_read_that_is_taken_makes_room_for_one(void **state)
 {
-    const struct raft_message answer = {RAFT_MSG_READ_INDEX_RESP, .from = 2, .term = 2,
-                                        .entries = entry(0, 0), .entry_count = 1};
+    const struct raft_message answer = {
+        RAFT_MSG_READ_INDEX_RESP, .to = 1,         .from = 2, .term = 2,
+        .entries = entry(0, 0),   .entry_count = 1};
     struct raft_obligation o;
     for (int i = 0; i < RAFT_READS_MAX; i++)
         assert_int_equal(raft_step(r, &answer), 0);
@@ -104,7 +106,7 @@ static void test_a_read_that_is_taken_makes_room_for_one(void **state)
 
 static void test_a_heartbeat_is_answered_or_refused_for_lack_of_memory(void **state)
 {
-    const struct raft_message beat = {RAFT_MSG_HEARTBEAT, .from = 2, .term = 2};
+    const struct raft_message beat = {RAFT_MSG_HEARTBEAT, .to = 1, .from = 2, .term = 2};
     size_t taken = 0;
     heap.fail_at = heap.allocation_count + 1;
     while (taken < 99 && raft_step(r, &beat) == 0)
@@ -146,8 +148,8 @@ static void test_a_window_stays_in_order_while_it_grows(void **state)
     for (raft_index last = 4, acked = 3; acked < 40; last++) {
         assert_int_equal(put("a"), 0);
         if (last % 3 == 0 || last > 40) {
-            assert_int_equal(step(&(struct raft_message){RAFT_MSG_APP_RESP, .from = 2, .term = 3,
-                                                         .index = ++acked}),
+            assert_int_equal(step(&(struct raft_message){RAFT_MSG_APP_RESP, .to = 1, .from = 2,
+                                                         .term = 3, .index = ++acked}),
                              0);
         }
         assert_int_equal(raft_progress(r, 2, &seen), 0);
@@ -158,7 +160,7 @@ static void test_a_window_stays_in_order_while_it_grows(void **state)
 /* One response lets 40 appends go, which is more than raft has reserved room for. */
 static void test_appends_for_which_there_is_no_memory_are_lost(void **state)
 {
-    const struct raft_message ack = {RAFT_MSG_APP_RESP, .from = 3, .term = 3, .index = 3};
+    const struct raft_message ack = {RAFT_MSG_APP_RESP, .to = 1, .from = 3, .term = 3, .index = 3};
     const struct raft_entry entries[40] = {0};
     for (size_t nth = 1, sent = 0; sent < 40; nth++) {
         log_lines_init(&said);

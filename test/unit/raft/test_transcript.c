@@ -331,8 +331,8 @@ static void small_loads(void)
     DO(slice(1, 2));
     lead_with_storage("a load is outdated before it is handed out", (struct raft_opts){0});
     DO(raft_loaded(r, &last_load, E_NOMEM, NULL, 0));
-    assert_int_equal(step(&(struct raft_message){RAFT_MSG_HEARTBEAT_RESP, .from = 3, .term = 3}),
-                     0);
+    assert_int_equal(
+        step(&(struct raft_message){RAFT_MSG_HEARTBEAT_RESP, .to = 1, .from = 3, .term = 3}), 0);
     TELL(raft_compact(r, 2));
     ACK(3, 4);
     DO(slice(4, 5));
@@ -631,6 +631,31 @@ static void test_an_input_without_memory_can_be_given_again(void **state)
     }
 }
 
+static void test_a_snapshot_without_memory_is_ignored_and_the_old_commit_acknowledged(void **state)
+{
+    size_t ignored = 0;
+    quiet = false;
+    for (size_t nth = 1, failed = 1; failed > 0; nth++) {
+        test_heap_init(&heap);
+        log_lines_init(&said);
+        begin("", (struct raft_opts){0});
+        MSG(SNAP, .from = 2, .term = 2, .snapshot = snapshot(2, 2, 1));
+        log_lines_init(&said);
+        heap.fail_at = heap.allocation_count + nth;
+        finish(step(&(struct raft_message){RAFT_MSG_SNAP, 1, 2, 2, .snapshot = snapshot(2, 9, 1)}));
+        if (status().hard_state.commit != 9) {
+            ignored++;
+            assert_string_equal(said.text,
+                                "warn: 1 cannot restore snapshot: out of memory\n"
+                                "info: 1 [commit: 2] ignored snapshot [index: 9, term: 2]\n"
+                                "send MsgAppResp to 2: term 2, log 0/2, commit 0\n");
+        }
+        failed = heap.failure_count;
+        end();
+    }
+    assert_true(ignored >= 2); /* for the members, and for the copy */
+}
+
 static int decode(enum raft_entry_type type, struct bytes data, struct raft_conf_change *out)
 {
     const struct raft_entry e = {.type = type, .data = rcbuf_copy(&heap.alloc, data)};
@@ -669,6 +694,7 @@ int main(void)
         cmocka_unit_test(test_each_input_gets_the_recorded_response),
         cmocka_unit_test(test_a_change_may_have_unknown_fields_but_no_broken_ones),
         cmocka_unit_test(test_an_input_without_memory_can_be_given_again),
+        cmocka_unit_test(test_a_snapshot_without_memory_is_ignored_and_the_old_commit_acknowledged),
     };
     return cmocka_run_group_tests_name("raft: transcript", tests, NULL, NULL);
 }
