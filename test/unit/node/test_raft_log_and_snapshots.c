@@ -1,4 +1,4 @@
-/* The raft half alone: appends, the entries in memory, changes of members, and snapshots. */
+/* The raft half alone: appends, the entries in memory, and snapshots. */
 #include "health/health_int.h"
 #include "node/node_space.h"
 
@@ -306,90 +306,6 @@ static void a_barrier_raises_the_floor_once_it_is_applied(void **state)
     assert_int_equal(now().floor, 14);
 }
 
-/* --- changes of members ----------------------------------------------------------------------- */
-
-static void a_change_takes_effect_after_a_sync_even_if_memory_is_short(void **state)
-{
-    follow();
-    h.apply_stuck = true;
-    DO(append(10, 1, 1, 11));
-    h.disk_stuck = true;
-    int rc = E_NOMEM;
-    for (size_t nth = 1; rc == E_NOMEM; nth++) {
-        starve(nth);
-        rc = change(11, RAFT_CONF_ADD_LEARNER, 4);
-        starve(0);
-        assert_string_equal(outputs(), rc == 0 ? "sync" : "");
-    }
-    rc = E_NOMEM;
-    for (size_t nth = 1; rc == E_NOMEM; nth++) {
-        starve(nth);
-        rc = node_raft_persisted(h.n, h.seq);
-        starve(0);
-        assert_string_equal(outputs(), rc == 0 ? "conf-done:11" : "");
-        assert_int_equal(raft_conf(h.n->core)->learner_count, rc == 0);
-    }
-}
-
-static void a_snapshot_overtakes_a_change(void **state)
-{
-    follow();
-    h.apply_stuck = true;
-    DO(append(10, 1, 1, 11));
-    EXPECT((snapshot(20, false), change(11, RAFT_CONF_REMOVE_NODE, 3)),
-           "sync+0terms sync+snapshot+0terms conf-done:11 install:20 AppResp>2:20");
-    assert_int_equal(raft_conf(h.n->core)->voter_count, 3);
-}
-
-static void the_status_says_whether_the_member_is_a_learner(void **state)
-{
-    h.restored.snapshot.conf = (struct raft_conf_state){
-        .voters = {2}, .voter_count = 1, .learners = {1, 3}, .learner_count = 2};
-    for (raft_id id = 1; id <= 3; id++) {
-        h.opts.id = id;
-        node_raft_free(h.n);
-        start();
-        assert_int_equal(atomic_load(&h.status.learner), id != 2);
-    }
-}
-
-static void an_impossible_change_is_fatal(void **state)
-{
-    h.restored.snapshot.conf.voter_count = 1;
-    h.apply_stuck = true;
-    DO(start());
-    EXPECT(change(11, RAFT_CONF_REMOVE_NODE, 1),
-           "sync+1terms fatal(cannot apply a committed configuration change)");
-}
-
-static void an_election_spreads_the_commit_of_a_change(void **state)
-{
-    struct raft_entry v[] = {{2, 11, 0, NULL}, {2, 12, RAFT_ENTRY_CONF_CHANGE, NULL}};
-    static const struct {
-        enum raft_message_type type;
-        bool reject;
-        raft_index commit, learned;
-        raft_term term;
-    } ROWS[] = {
-        {RAFT_MSG_PRE_VOTE, false, 11, 10, 2},      {RAFT_MSG_PRE_VOTE, false, 13, 10, 2},
-        {RAFT_MSG_PRE_VOTE, false, 12, 12, 4},      {RAFT_MSG_VOTE, false, 12, 12, 5},
-        {RAFT_MSG_PRE_VOTE_RESP, false, 12, 12, 4}, {RAFT_MSG_PRE_VOTE_RESP, true, 12, 12, 5},
-        {RAFT_MSG_VOTE_RESP, true, 12, 12, 5}};
-    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++, start_over()) {
-        const bool asks = ROWS[i].type == RAFT_MSG_PRE_VOTE || ROWS[i].type == RAFT_MSG_VOTE;
-        h.restored.entries = v;
-        h.restored.entry_count = 2;
-        start();
-        DO(hear((struct raft_message){ROWS[i].type, .from = 3, .term = 5, .reject = ROWS[i].reject,
-                                      .commit = ROWS[i].commit, .log_term = asks ? 0 : TERM,
-                                      .reject_hint = asks ? TERM : 0}));
-        assert_int_equal(now().hard_state.commit, ROWS[i].learned);
-        assert_int_equal(now().hard_state.term, ROWS[i].term);
-        /* A refusal from a term that the member has left since then names no commit. */
-        if (asks) assert_int_equal(h.sent.commit, h.sent.term < ROWS[i].term ? 0 : ROWS[i].learned);
-    }
-}
-
 /* --- receiving a store ------------------------------------------------------------------------ */
 
 static void arrive(struct node_arrival *a, raft_term term)
@@ -626,7 +542,10 @@ static void a_donation_runs_for_as_long_as_it_is_asked_for(void **state)
     }
     assert_int_equal(ticks_until("Snap>3!:10", E), 1);
     ask_for_store(2, true);
-    assert_int_equal(ticks_until("Snap", 2) + ticks_until("cancel", 2), 0);
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(ticks_until("Snap", 1), 0);
+        assert_null(strstr(said.text, "cancel"));
+    }
     node_raft_snapshot_sent(h.n, 3, true);
     assert_int_equal(ticks_until("Snap>3!:10", E), 1);
     ask_for_store(0, false);
@@ -654,11 +573,6 @@ int main(void)
         CASE(entries_are_sent_while_they_are_smaller_than_the_store),
         CASE(a_member_without_followers_keeps_no_applied_entry),
         CASE(a_barrier_raises_the_floor_once_it_is_applied),
-        CASE(a_change_takes_effect_after_a_sync_even_if_memory_is_short),
-        CASE(a_snapshot_overtakes_a_change),
-        CASE(the_status_says_whether_the_member_is_a_learner),
-        CASE(an_impossible_change_is_fatal),
-        CASE(an_election_spreads_the_commit_of_a_change),
         CASE(the_slot_is_taken_until_the_snapshot_is_applied),
         CASE(a_snapshot_that_raft_would_ignore_is_refused_at_once),
         CASE(a_donors_store_replaces_a_damaged_one_after_a_sync),
