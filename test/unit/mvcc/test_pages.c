@@ -261,7 +261,8 @@ static void a_page_of_a_long_list_in_the_past_finds_the_nearest_bookmark(void **
     for (const char *key = "dbc"; *key != '\0'; key++)
         assert_int_equal(mark(m, 98, bytes_of(key, 1), S("z"), MANY + (uint64_t)*key), MANY + *key);
     assert_int_equal(mark(m, 98, S("cc"), S("z"), 0), MANY + 'c');
-    assert_int_equal(mark(m, 98, S("a"), S("z"), 0) + mark(m, 98, S("c"), S("y"), 0), 0);
+    assert_int_equal(mark(m, 98, S("a"), S("z"), 0), 0);
+    assert_int_equal(mark(m, 98, S("c"), S("y"), 0), 0);
     for (int64_t rev = 20; rev < 20 + BOOKMARKS - 1; rev++)
         (void)mark(m, rev, S("a"), S("z"), MANY);
     assert_int_equal(mark(m, 98, S("d"), S("z"), 0), MANY + 'c'); /* the older ones are gone */

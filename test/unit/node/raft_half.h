@@ -196,7 +196,7 @@ static inline void ticks(int count)
 static inline struct rcbuf *zeros(size_t bytes)
 {
     struct rcbuf *data = rcbuf_new(&h.heap.alloc, bytes);
-    memset(data->data, 0, bytes < 64 ? bytes : 64);
+    memset(data->data, 0, bytes);
     return data;
 }
 

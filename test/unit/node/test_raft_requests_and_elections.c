@@ -639,10 +639,13 @@ static void outputs_that_nobody_took_are_freed(void **state)
     lead();
     h.disk_stuck = true;
     DO(forward(RAFT_ENTRY_NORMAL, 1, 0));
-    assert_int_equal(ack(2) | ack(3) | forward(RAFT_ENTRY_NORMAL, 1, 0), 0);
+    assert_int_equal(ack(2), 0);
+    assert_int_equal(ack(3), 0);
+    assert_int_equal(forward(RAFT_ENTRY_NORMAL, 1, 0), 0);
     assert_int_equal(node_raft_take(h.n, &o), 1);
     say_output(&o);
-    assert_int_equal(forward(RAFT_ENTRY_NORMAL, 1, 0) | forward(RAFT_ENTRY_NORMAL, 1, 0), 0);
+    assert_int_equal(forward(RAFT_ENTRY_NORMAL, 1, 0), 0);
+    assert_int_equal(forward(RAFT_ENTRY_NORMAL, 1, 0), 0);
 }
 
 int main(void)

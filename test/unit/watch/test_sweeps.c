@@ -170,7 +170,10 @@ static void without_a_free_sweep_a_stream_takes_its_hindmost_one_back(void **sta
 
 static void the_sweeps_of_a_stream_wake_in_turns(void **state)
 {
-    struct watch_group *g[] = {place(2), place(2 * APART), place_as(0, 2, true)};
+    struct watch_group *g[3];
+    g[0] = place(2);
+    g[1] = place(2 * APART);
+    g[2] = place_as(0, 2, true);
     for (size_t round = 0; round < 4; round++) {
         for (size_t i = 0; i < 3; i++)
             watch__sleep(s, g[i]);
@@ -517,8 +520,11 @@ static void a_sweep_shares_the_turn_while_it_reads_previous_values(void **state)
         restart();
         put("a", 100, false);
         s->opts.prev_rows_max = 1;
-        const struct watch_watcher *w[] = {watch_as(0, own, true), watch_as(1, true, true),
-                                           watch_as(2, true, false), watch_as(3, false, own)};
+        const struct watch_watcher *w[4];
+        w[0] = watch_as(0, own, true);
+        w[1] = watch_as(1, true, true);
+        w[2] = watch_as(2, true, false);
+        w[3] = watch_as(3, false, own);
         steps(1);
         expect_turn_to_pass(w[0], 1, w[own ? 2 : 1]);
         if (own) expect_turn_to_pass(w[0], 2, w[3]);
