@@ -10,6 +10,7 @@
 #include "health/health_int.h"
 #include "health/lineage.h"
 #include "log_lines.h"
+#include "message.h"
 #include "node/node_apply_int.h"
 #include "node/node_repair.h"
 
@@ -26,8 +27,7 @@
 /* Nothing happens for `ns`, and then this, to the nanosecond. */
 #define AFTER(ns, words) (DO(pass((ns)-1), ""), DO(pass(1), words))
 
-#define NOTE(...)            note((struct node_to_apply){.kind = __VA_ARGS__})
-#define NEW(type, name, ...) (&(type){PB_BASE(name), __VA_ARGS__})
+#define NOTE(...) note((struct node_to_apply){.kind = __VA_ARGS__})
 #define PACK(...)                                                                                  \
     pack(NEW(Etcdserverpb__InternalRaftRequest, etcdserverpb__internal_raft_request, __VA_ARGS__))
 #define CASE(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
@@ -440,7 +440,7 @@ static inline struct apply_start open_store(raft_index index)
 {
     struct apply_start start;
     struct backend_read *read;
-    struct member members[8];
+    struct member members[RAFT_MEMBERS_MAX + 1];
     uint64_t removed[8];
     struct membership_content c = {members, .removed = removed, .version = bytes_str(h.version)};
     for (size_t i = 0; h.members[i] != '\0'; i++) {

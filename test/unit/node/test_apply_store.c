@@ -153,6 +153,18 @@ static void test_no_snapshot_is_taken_below_the_newest_one(void **state)
     DO((start(), empty(1)), "");
 }
 
+static void test_no_snapshot_is_taken_of_more_members_than_it_can_name(void **state)
+{
+    for (size_t extra = 0; extra <= 1; extra++, restart()) {
+        char members[RAFT_MEMBERS_MAX + 2] = "";
+        memset(members, 'v', RAFT_MEMBERS_MAX);
+        if (extra == 1) members[RAFT_MEMBERS_MAX] = 'l';
+        h.members = members;
+        h.opts.snapshot_count = 1;
+        DO((start(), empty(2)), extra == 0 ? "commit=12" : "");
+    }
+}
+
 static void test_a_snapshot_follows_64_megabytes(void **state)
 {
     start();
@@ -550,6 +562,7 @@ int main(void)
         CASE(test_sixteen_megabytes_are_applied_before_their_sync),
         CASE(test_snapshots_follow_the_count_and_the_wishes),
         CASE(test_no_snapshot_is_taken_below_the_newest_one),
+        CASE(test_no_snapshot_is_taken_of_more_members_than_it_can_name),
         CASE(test_a_snapshot_follows_64_megabytes),
         CASE(test_an_empty_log_gets_the_store_100_entries_after_the_catch_up_entries),
         CASE(test_a_snapshot_that_is_owed_precedes_the_lower_storage_version),

@@ -2,11 +2,11 @@
  * it, by tick and member, the outputs of both halves, the changes of the status, and the log. */
 #include "disks.h"
 #include "log_lines.h"
+#include "message.h"
 #include "node/node_terms.h"
 
-#define SAY(...)             log_lines_add(&said, __VA_ARGS__)
-#define DO(call, count)      (SAY("> %s\n", #call), (void)(call), observe(count))
-#define NEW(type, name, ...) (&(type){PB_BASE(name), __VA_ARGS__})
+#define SAY(...)        log_lines_add(&said, __VA_ARGS__)
+#define DO(call, count) (SAY("> %s\n", #call), (void)(call), observe(count))
 #define REQUEST(p, ...)                                                                            \
     propose(p, NEW(Etcdserverpb__InternalRaftRequest, etcdserverpb__internal_raft_request,         \
                    __VA_ARGS__))

@@ -86,6 +86,9 @@ static void the_periodic_check_blames_the_member_that_cannot_be_right(void **sta
         assert_int_equal(node_periodic_verdict(&own, &later, cases[i].peers, 2, 3, blamed), 1);
         assert_int_equal(blamed[0], cases[i].blamed);
     }
+    assert_int_equal(node_periodic_verdict(&own, &changed, fine, 2, 3, blamed), 1);
+    assert_int_equal(blamed[0], 1);
+    blamed[0] = 0;
     assert_int_equal(node_periodic_verdict(&own, &changed, NULL, 0, 3, blamed), 1);
     assert_int_equal(blamed[0], 1);
     const struct mvcc_hash_answer sound[] = {own.answer, {8, 4, 10, 10, 8}, {8, 3, 11, 11, 8}};
