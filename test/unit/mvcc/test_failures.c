@@ -86,6 +86,7 @@ static int read_row(struct mvcc_view *v, const struct mvcc_row *row)
         if (way == 2) TRY(mvcc_view_part(v, row, 0, &part, &k.em));
         if (way == 3) TRY(mvcc_view_value(v, row, &value, &k.em));
         if (way == 4) TRY(mvcc_view_lease(v, row, &lease, &k.em));
+        assert_true(rc <= 0);
     }
     if (rc < 0) return rc;
     assert_true(brief.whole_bytes == kv.len && bytes_eq(part.bytes, kv) && value.start.len == 1);

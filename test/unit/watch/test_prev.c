@@ -539,6 +539,25 @@ static void test_a_lane_reads_its_share_in_each_step_into_a_buffer_for_all(void 
                                                      2 * (KEYS - 2) * lane->batch->events[0].len);
 }
 
+static void test_a_buffer_grows_only_for_the_events_that_are_still_to_come(void **state)
+{
+    static char value[KEYS * 100]; /* longer than twice all events */
+    memset(value, 'v', sizeof value - 1);
+    for (size_t i = 0; i < 2; i++) {
+        (void)kit_put(&r.k, names[i], value);
+        rig_publish(&r, NULL, false);
+    }
+    finish();
+    r.shard->opts.prev_rows_max = 2;
+    watch("k", "l", 0, true);
+    (void)erase_all();
+    step_to_a_pause();
+    const struct watch_group *g = watchers[0].w.group;
+    assert_int_equal(g->with_prev.count, 2);
+    assert_int_equal(g->with_prev.bytes->len,
+                     g->with_prev.used / 2 * 3 + 2 * (KEYS - 2) * g->batch->events[0].len);
+}
+
 static void test_a_step_ends_at_the_bytes_of_its_previous_values(void **state)
 {
     static char value[WATCH_STEP_BYTES / 2];
@@ -731,6 +750,7 @@ int main(void)
         CASE(test_a_light_watcher_with_prev_kv_does_not_wait_for_cached_values),
         CASE(test_the_sweep_of_a_stream_that_was_full_passes_the_turn_too),
         CASE(test_a_lane_reads_its_share_in_each_step_into_a_buffer_for_all),
+        CASE(test_a_buffer_grows_only_for_the_events_that_are_still_to_come),
         CASE(test_a_step_ends_at_the_bytes_of_its_previous_values),
         CASE(test_the_list_has_the_rows_of_each_response_and_of_later_revisions),
         CASE(test_the_list_looks_at_a_limited_number_of_events_and_watchers),
