@@ -193,7 +193,8 @@ static int compact_thrice(void)
             rc = mvcc_compact_list(c, 1, &p, &k.em);
         if (TRY(store(NULL, p)) == 0) note_number(mvcc_portion_sum(p).hash);
         mvcc_portion_free(p);
-        while (rc == 0 && mvcc_compact_prune(c, 1) != 0) {}
+        for (int steps = 0; rc == 0 && mvcc_compact_prune(c, 1) != 0; steps++)
+            assert_true(steps < 100);
         (rc == 0 ? mvcc_compact_end : mvcc_compact_abandon)(c);
         note_number((int64_t)mvcc_key_count(k.m));
         if (rc < 0 || rev == CURRENT) break;

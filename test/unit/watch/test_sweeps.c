@@ -423,8 +423,8 @@ static void a_slice_is_kept_for_other_streams_until_nobody_is_behind(void **stat
     }
     assert_int_equal(watch__advance(s, other, 4), 1);
     assert_true(other->begun && other->batch != NULL);
-    while (watch_shard_behind(s) > 0) {
-        assert_true(s->kept_bytes > 0);
+    for (int step = 0; watch_shard_behind(s) > 0; step++) {
+        assert_true(step < 100 && s->kept_bytes > 0);
         (void)watch_shard_step(s);
     }
     assert_int_equal(s->kept_bytes, 0);
