@@ -208,10 +208,12 @@ void diagnosis__quota(struct diagnosis *d)
     const struct history_text left = history_left(d);
     const struct diagnosis_member *p = NULL;
     double fullest = 0;
+    bool has_quota = false;
     for (size_t i = 0; (p = diagnosis__next_up(d, &i)) != NULL;) {
         int64_t quota = quota_of(p);
         double used = percent(counted_bytes(p), quota);
         if (used > fullest) fullest = used;
+        has_quota |= quota > 0;
         if (quota > 0 && p->status->dbsizeuncompressed > quota) {
             diagnosis__find(d, DIAGNOSIS_WARNING, p,
                             "raise --quota-backend-bytes before you go back to upstream",
@@ -224,7 +226,11 @@ void diagnosis__quota(struct diagnosis *d)
                         "its store of %s is %.0f%% of the quota of %s%s",
                         size_of(counted_bytes(p)).text, used, size_of(quota).text, left.text);
     }
-    PASS(d, "the fullest store is at %.0f%% of its quota%s", fullest, left.text);
+    if (has_quota) {
+        PASS(d, "the fullest store is at %.0f%% of its quota%s", fullest, left.text);
+    } else {
+        PASS(d, "no member reports a quota%s", left.text);
+    }
 }
 
 void diagnosis__memory(struct diagnosis *d)
