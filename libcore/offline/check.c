@@ -43,7 +43,8 @@ static void check_marks(struct offline__check *c, const struct offline_dir *d)
     }
 }
 
-/* An entry that cannot be applied ends the server. A tail that only the tools distrust does not. */
+/* An entry that cannot or must not be applied ends the server. A tail that only the tools distrust
+ * does not. */
 static int check_together(struct offline__check *c, struct offline_dir *d, struct errmsg *em)
 {
     struct errmsg why = d->refusal.em;
@@ -53,7 +54,8 @@ static int check_together(struct offline__check *c, struct offline_dir *d, struc
         *em = why;
         return rc;
     }
-    if (d->refusal.rc < 0 || (rc == E_CORRUPT && d->tail_error.rc == 0)) {
+    const bool stops_at_entry = (rc == E_CORRUPT || rc == E_UNSUPPORTED) && d->tail_error.rc == 0;
+    if (d->refusal.rc < 0 || stops_at_entry) {
         offline__check_say(c, OFFLINE_FAULT, "together", "the server does not start: %s", why.text);
         return 0;
     }

@@ -123,8 +123,8 @@ struct offline_catch_up {
 /* Sets `current`, `members` and `applied`. If the tail has requests, they are applied to a
  * temporary copy of the store, which has the corrected members. After an error, the three
  * fields describe the store without the tail.
- * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied; those of
- *         writing the copy. */
+ * Errors: `tail_error`; E_CORRUPT the store is damaged, or an entry cannot be applied;
+ *         E_UNSUPPORTED only an older etcd can apply one; those of writing the copy. */
 int offline_dir_catch_up(struct offline_dir *d, struct offline_catch_up how, struct errmsg *em);
 
 /* After a catch-up: warns of the entries that are not known to be committed, applied or not. */

@@ -9,7 +9,7 @@ from auth_api import (CHEAP, DENIED, OK, READWRITE, ROOT, WRONG_PASSWORD, Api, e
 from cluster import Cluster, upstream
 from foreign import debians_etcd
 from handover import alone, go_on
-from harness import LONG, Member, expect, unpack_golden, until
+from harness import LONG, Member, expect, expect_in, unpack_golden, until
 from raw import kvs, op_put
 from tool_runs import refused
 
@@ -177,6 +177,8 @@ def an_unapplied_txn_stops_the_conversion(folder, program, leased):
     convert = ("etcd-utl", "migrate", member.data, "--to-storage=lmdb")
     refused(1, "put any key as root", *convert)
     refused(1, "put any key as root", "etcd-utl", "export", member.data)
+    checked = refused(3, "", "etcd-utl", "check", member.data)
+    expect_in("the server does not start: entry", checked.stdout)
     with Api(member.start()) as api:
         api.token = api.login("root")
         api.put("any", "")

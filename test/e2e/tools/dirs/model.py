@@ -153,7 +153,8 @@ class Story:
     def crash(self):
         rng, member, flags = self.rng, self.member, self.member.flags
         self.cluster.start().leader()
-        until(member.has_cluster_version, "the cluster's version")
+        # Until then, upstream's store looks like one of 3.5, whose txns can stop a conversion.
+        until(lambda: '"storage":"3.7' in member.http("/version")[2], "the store's version")
         self.load.prepare(member)
         self.load.send(member, rng.randrange(10, 60))
         member.stop()
