@@ -303,8 +303,10 @@ def probes_tell_each_check(folder):
     expect((headers["Content-Type"], headers["X-Content-Type-Options"]), ("text/plain; charset=utf-8", "nosniff"))
     with Raw(m.endpoint) as raw:
         raw.call(MAINTENANCE + "Alarm", message((1, 1), (2, 99), (3, 2)))
-    expect(m.http("/readyz"), (503, m.http("/readyz")[1], "[-]data_corruption failed: alarm activated: CORRUPT\n"
-                               "[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\n\n"))
+    status, _, body = m.http("/readyz")
+    expect((status, body), (503, "[-]data_corruption failed: alarm activated: CORRUPT\n"
+                            "[+]serializable_read ok\n[+]linearizable_read ok\n"
+                            "[+]non_learner ok\n\n"))
     for path, status in (("/livez", 200), ("/readyz?exclude=data_corruption", 200), ("/readyz/data_corruption", 503),
                          ("/readyz/linearizable_read", 200), ("/livez/data_corruption", 404), ("/livez/", 404), ("/health", 503),
                          ("/health?exclude=CORRUPT", 200), ("/readyz?exclude=nonsense&exclude=data_corruption", 200)):
