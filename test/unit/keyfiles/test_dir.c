@@ -97,9 +97,9 @@ static void a_clone_with_strays_is_refused_and_all_are_named(void **state)
     keyfiles_init(&d, &o);
     assert_int_equal(compare(&d, KEYS("a=new")), E_EXIST);
     assert_int_equal(d.strays.count, 3);
-    assert_string_equal(d.strays.items[0].data, "c");
-    assert_string_equal(d.strays.items[1].data, "sub/b");
-    assert_string_equal(d.strays.items[2].data, "z");
+    assert_string_equal((const char *)d.strays.items[0].data, "c");
+    assert_string_equal((const char *)d.strays.items[1].data, "sub/b");
+    assert_string_equal((const char *)d.strays.items[2].data, "z");
     keyfiles_deinit(&d);
     expect_file("out/a", "old");
 }

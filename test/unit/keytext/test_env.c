@@ -154,7 +154,7 @@ static void a_unit_refuses_nothing(void **state)
         assert_int_equal(
             keytext_read_as_unit(bytes_str(ROWS[i][0]), &scratch, note_variable, &found), 0);
         assert_int_equal(buf_put_u8(&found, 0), 0);
-        assert_string_equal(found.data, ROWS[i][1]);
+        assert_string_equal((const char *)found.data, ROWS[i][1]);
         buf_deinit(&scratch);
         buf_deinit(&found);
     }

@@ -156,7 +156,7 @@ static void a_pattern_that_repeats_the_root_is_found(void **state)
         if (repeats != (ROWS[i].top != NULL)) fail_msg("%s gives %d", ROWS[i].pattern, repeats);
         if (!repeats) continue;
         assert_true(bytes_eq(s.top, bytes_str(ROWS[i].top)));
-        assert_string_equal(s.rest.data, ROWS[i].rest);
+        assert_string_equal((const char *)s.rest.data, ROWS[i].rest);
     }
 }
 
