@@ -9,6 +9,7 @@
 
 enum {
     LISTEN_TICKS = 3,      /* the first tick comes at once, so two intervals pass */
+    CALL_WITHIN = 2,       /* election timeouts for a caller's handshake and request */
     ESTABLISHED_AFTER = 60 /* election timeouts */
 };
 
@@ -52,10 +53,14 @@ void health__founder_start(struct health *h, const struct health_lineage_start *
     if (start->listens && health_founds_alone(h)) f->listens = LISTEN_TICKS;
 }
 
+/* A caller that has connected gets time to speak: over TLS, that takes several round trips. */
 void health__founder_tick(struct health *h)
 {
-    h->lineage.founder.age++;
-    h->lineage.founder.listens -= listens(h);
+    struct health__founder *f = &h->lineage.founder;
+    const bool awaits_call = atomic_load(&h->opts.status->lineage.callers) > 0 &&
+                             f->age < (uint64_t)CALL_WITHIN * h->opts.election_ticks;
+    f->age++;
+    f->listens -= listens(h) && !awaits_call;
 }
 
 void health__founder_committed(struct health *h, const struct raft_entry *entries, size_t count)

@@ -23,6 +23,7 @@ struct health_lineage_status {
     struct health_holding_status holding;       /* of this member; the apply actor writes it */
     struct health_holding_status other_holding; /* of the peer of another lineage with most data */
     _Atomic bool alone;             /* the member was founded empty, and has never had a peer */
+    _Atomic size_t callers;         /* connections to its peer URLs; the peer thread writes it */
     _Atomic bool blank;             /* as health_is_blank() */
     _Atomic uint64_t foreign_peers; /* the number of peers that have another lineage */
     _Atomic uint64_t comparisons;   /* the number of rounds in which another member has answered */

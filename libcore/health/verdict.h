@@ -40,7 +40,7 @@ struct health_facts {
     bool sole_voter;  /* as of the replayed log, since a replay passes older lists */
     bool alone;       /* founded empty as a cluster of one, and has never had a peer */
     bool young;       /* that founding was less than 60 election timeouts ago */
-    bool listens;     /* that founding was less than two heartbeat intervals ago */
+    bool listens;     /* that founding was just now, and old peers may still call */
     bool overdue;     /* the member has awaited other founders for an election timeout */
     /* This start would remove members by force, and the last start may have had that flag too. */
     bool forced_before;

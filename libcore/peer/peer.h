@@ -111,6 +111,7 @@ struct peer_opts {
     /* Returns how many incoming connections may be open; called with the handler's `arg` on the
      * transport's thread. May be NULL. */
     size_t (*connections_max)(void *arg);
+    _Atomic size_t *connections; /* borrowed; gets the number of those that are open; may be NULL */
     /* Return this member's lineage, and whether raft traffic may pass to and from `contact`.
      * Called in the same way. Both or neither may be NULL. */
     struct peer_lineage (*lineage)(void *arg);

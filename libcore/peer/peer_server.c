@@ -25,6 +25,12 @@ static void detach_request(struct peer_conn *c)
     peer__snapshot_abort(c, "the connection was closed");
 }
 
+static void set_conn_count(struct peer_transport *t, size_t count)
+{
+    t->conn_count = count;
+    if (t->opts.connections != NULL) atomic_store(t->opts.connections, count);
+}
+
 static void conn_free(struct peer_conn *c, const char *why)
 {
     detach_request(c);
@@ -35,7 +41,7 @@ static void conn_free(struct peer_conn *c, const char *why)
     c->t->body_bytes -= c->body.len;
     buf_deinit(&c->body);
     list_remove(&c->link);
-    c->t->conn_count--;
+    set_conn_count(c->t, c->t->conn_count - 1);
     alloc_free(c->t->opts.alloc, c, sizeof *c);
 }
 
@@ -226,7 +232,7 @@ static void on_accepted(void *arg, int fd)
     c->read_ns = peer__mono_ns();
     buf_init(&c->body, t->opts.alloc, PEER_MESSAGE_BYTES_MAX);
     list_push_back(&t->conns, &c->link);
-    t->conn_count++;
+    set_conn_count(t, t->conn_count + 1);
     if (conn_open(c, fd, a->of.tls) < 0) {
         conn_free(c, "");
     } else {

@@ -382,6 +382,7 @@ int server__transport_new(struct server *s, const struct peer_handler *handler, 
         .source = s->peers.source,
         .needs_clocks = c->enable_v2,
         .connections_max = member ? server__descriptors_for_peers : NULL,
+        .connections = &s->status.health.lineage.callers,
         .lineage = member ? own_lineage : NULL,
         .admits = member ? admits : NULL,
         .handler = *handler};

@@ -88,6 +88,28 @@ static void only_the_founding_start_listens(void **state)
     assert_true(leads());
 }
 
+static void it_listens_until_a_caller_has_left(void **state)
+{
+    w->status.health.lineage.callers = 1;
+    pass(E);
+    w->status.health.lineage.callers = 0;
+    pass(1);
+    assert_false(leads());
+    pass(1);
+    assert_true(leads());
+}
+
+static void a_silent_caller_delays_only_the_founding_and_only_for_a_time(void **state)
+{
+    w->status.health.lineage.callers = 1;
+    pass(2 * E);
+    assert_false(leads());
+    pass(1);
+    assert_true(leads());
+    restart((struct health_lineage_start){.listens = true});
+    assert_true(leads());
+}
+
 static void another_cluster_stops_it_only_while_it_is_empty(void **state)
 {
     const struct health_contact caller = {.id = 8, .other_cluster = 3};
@@ -229,6 +251,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(only_the_founding_start_listens),
+        CASE(it_listens_until_a_caller_has_left),
+        CASE(a_silent_caller_delays_only_the_founding_and_only_for_a_time),
         CASE(another_cluster_stops_it_only_while_it_is_empty),
         CASE(a_follower_stops_an_empty_founder_while_it_calls),
         CASE(a_sole_voter_tells_a_lineage_that_has_not_begun_of_a_removal),

@@ -1,8 +1,10 @@
 """An empty store never passes for the data, and a forced member leaves no second cluster."""
 import json
 import os
+import re
 import shutil
 import signal
+import socket
 import subprocess
 from pathlib import Path
 
@@ -157,6 +159,19 @@ def it_never_serves(folder, others):
     cluster[1].insist("member", "add", first.name, f"--peer-urls={first.peer_url}")
     first.initial_cluster, first.state = None, "existing"
     expect(first.start().insist("get", "a"), "a\nreal\n")
+
+
+def it_awaits_a_silent_caller(folder):
+    """The heartbeat interval leaves this case time to connect."""
+    port = free_port()
+    member = Cluster(folder, "--heartbeat-interval=1000", "--election-timeout=50000",
+                     f"--listen-metrics-urls=http://127.0.0.1:{port}", size=1)[0].spawn()
+    expect_logged(member, "serving peer traffic")
+    with socket.create_connection(("127.0.0.1", member.peer_port), DEADLINE_S):
+        until(lambda: re.search(r"tick_late_seconds_count [5-9]",
+                                member.http("/metrics", port=port)[2]), "five ticks")
+        expect("became leader" in member.log(), False)
+    member.wait_ready()
 
 
 def the_others_return_later(folder, established):
@@ -390,6 +405,7 @@ def register(tap):
             ("the first of two is wiped beside upstream's", the_first_of_two_is_wiped, upstream),
             ("the wiped first member never serves", it_never_serves, lambda: None),
             ("nor beside upstream's members", it_never_serves, upstream),
+            ("a founder awaits a caller that has only connected", it_awaits_a_silent_caller),
             ("a young founder yields in spite of writes", the_others_return_later, False),
             ("an established founder only reports", the_others_return_later, True),
             ("two run beneath their volumes", two_return_empty, the_volumes_appear),
