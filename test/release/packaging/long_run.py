@@ -534,7 +534,7 @@ def the_release_and_the_search_have_all_parts(folder):
                     f"LEDGER={folder}/record", *more)
         return set(re.findall(r' ([a-z][\w-]*)=["b]', said[said.rindex("test/run.py"):]))
 
-    expect({"fuzz-search", "mutants-search", "stories", "upstream-robustness-search"},
+    expect({"fuzz-search", "mutants-search", "stories", "typos", "upstream-robustness-search"},
            parts("check-long", "PARTS=$(ALL_PARTS)") - parts("check-release", "PARTS=$(ALL_PARTS)"))
     expect(parts("check-long", "PARTS=fuzz cluster"),
            {"fuzz", "fuzz-search", "cluster", "cluster-timing"})
