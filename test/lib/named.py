@@ -19,5 +19,6 @@ def derived(environment):
 def missing(environment):
     """Returns what a complete long run needs and these variables do not name."""
     wanted = {**{name: f"$UPSTREAM/{path}" for name, path in LAYOUT.items()},
-              "KUBERNETES": "$KUBERNETES", "S3_PROGRAMS": "$S3_PROGRAMS", "LAZYFS": "$LAZYFS"}
+              "KUBERNETES": "$KUBERNETES", "S3_PROGRAMS": "$S3_PROGRAMS", "GITOPS": "$GITOPS",
+              "LAZYFS": "$LAZYFS"}
     return [place for name, place in wanted.items() if not environment.get(name)]

@@ -99,8 +99,8 @@ class Job:
         self.parallel = True
 
     def setup(self, kind):
-        reads = {"SHARED": kind == "golden",
-                 "PACKAGING_FILES": self.program.startswith("test/release/")}
+        is_release = self.program.startswith("test/release/")
+        reads = {"SHARED": kind == "golden", "PACKAGING_FILES": is_release, "GITOPS": is_release}
         settings = {name: value for name, value in self.settings.items() if reads.get(name, True)}
         return inputs.digest(inputs.of_settings(settings), self.options.system)
 

@@ -16,7 +16,7 @@ from ports import free_port
 
 PASSES = "echo 1..1; echo ok 1"
 UNSET = dict.fromkeys("SEED AGAIN ETCD_PEER STORIES CFLAGS UPSTREAM CASE KINDS RELEASES "
-                      "UPSTREAM_SOURCE KUBERNETES SANITIZED PACKAGING_FILES".split(), "")
+                      "UPSTREAM_SOURCE KUBERNETES SANITIZED PACKAGING_FILES GITOPS".split(), "")
 
 
 def suite(folder, name, text, draws=False):
@@ -193,6 +193,15 @@ def only_the_suites_of_a_release_depend_on_the_commit_and_its_files(folder):
     write(f"{folder}/CHANGELOG.md", "new")
     expect(parts(), "ab")
     expect(parts(PACKAGING_FILES="build/release"), "b")
+    expect(parts(GITOPS="build/gitops"), "b")
+
+
+def a_run_names_the_missing_programs_before_it_begins(folder):
+    for name in "ab":
+        suite(folder, name, PASSES)
+    warning = re.search("^cases will be skipped if they need (.*)", output(folder), re.M)[1]
+    for place in ("$UPSTREAM/etcd", "$KUBERNETES", "$GITOPS"):
+        expect_in(place, warning.split(", "))
 
 
 def commit(folder, path):
@@ -621,7 +630,8 @@ LONG = (a_suite_that_lists_or_ends_badly_fails, the_first_parts_and_the_longest_
         a_filler_runs_beside_no_other_case_that_is_alone,
         a_search_finds_modules_that_are_imported_by_a_computed_name,
         an_earlier_pass_does_not_excuse_changed_test_code_or_the_lint,
-        an_earlier_pass_needs_a_commit_and_the_same_system)
+        an_earlier_pass_needs_a_commit_and_the_same_system,
+        a_run_names_the_missing_programs_before_it_begins)
 
 
 def add(tap):
