@@ -26,7 +26,8 @@ CONFIGURATIONS = ("upstream", "upstream-failpoints", "upstream-proxy")
 # member to see the address that the client dialled, which no proxy allows.
 TEST_BUILD_ONLY = {"TestAuthority"}
 # These race a clock, and lose if another test takes the processors. See test/upstream/README.md.
-ALONE = re.compile(r"TestWatchDelay|TestCtlV3AuthFromKeyPerm"
+# TestAlarm has 10 seconds to fill the quota, which takes about 90 of its values when compressed.
+ALONE = re.compile(r"TestWatchDelay|TestCtlV3AuthFromKeyPerm|TestAlarm$"
                    r"|TestCtlV3AuthCertCNWithWithConcurrentOperation")
 
 
