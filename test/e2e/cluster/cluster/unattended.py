@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import threading
@@ -144,13 +145,19 @@ class Scenario:
         assert member.id != old
 
     def flip_bits(self):
+        """A compaction may be moving the secret's page, so one flip can miss the live copy."""
         member = self.cluster.leader()
-        with open(f"{member.data}/member/snap/db", "r+b") as store:
-            content = store.read()
-            at = content.index(SECRET)
-            while at >= 0:
-                os.pwrite(store.fileno(), bytes([SECRET[500] ^ 4]), at + 500)
-                at = content.find(SECRET, at + 1)
+
+        def is_noticed():
+            # A repair replaces the file, so one that is opened before the log is read is the old.
+            with open(f"{member.data}/member/snap/db", "r+b") as store:
+                if "the store is damaged" in member.log():
+                    return True
+                for found in re.finditer(re.escape(SECRET), store.read()):
+                    os.pwrite(store.fileno(), bytes([SECRET[500] ^ 4]), found.start() + 500)
+            return False
+
+        self.wait(is_noticed, f"{member} notices the damage")
         self.wait(lambda: member.metric("etcd_server_store_repairs_total") > 0, "a repair")
 
     def fill_a_disk(self):
