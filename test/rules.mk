@@ -37,8 +37,8 @@
 ## make lockstep     the same requests to us and to upstream: ETCD_PEER=PATH [SEED=1 SEEDS=50 N=10000]
 ## make lockstep-concurrent  many clients at once, replayed on ETCD_PEER: [DURATION=30s MEMBERS=3 VIA=grpc]
 
-# Our last release, 0.8.0. test/lib/released-data has the data of the earlier ones.
-RELEASE_COMMIT := 724b6af5
+# Our last release, 0.9.0. test/lib/released-data has the data of the earlier ones.
+RELEASE_COMMIT := cb741a55
 LAST_RELEASE := $(CURDIR)/build/releases/$(RELEASE_COMMIT)
 
 TEST_PACKAGES := libcmocka-dev libjson-c-dev bats bats-support bats-assert clang-format clang-tidy \

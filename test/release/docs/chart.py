@@ -252,7 +252,7 @@ def no_setting_collides_with_a_flag(_folder: str) -> None:
         expect(name in settings(member(f"--set=settings.{name}={value}")), False)
 
 
-def the_last_releases_values_suffice(folder: str) -> None:
+def earlier_releases_values_suffice(folder: str) -> None:
     """`helm upgrade --reuse-values` puts them in the place of the chart's defaults."""
     shutil.copytree(CHART, f"{folder}/chart")
     with open(f"{folder}/chart/values.yaml", "w") as file:
@@ -304,5 +304,5 @@ def add(tap):
     tap.case("chart: values reach the pods", values_reach_the_pods)
     tap.case("chart: clients get what was chosen", clients_get_what_was_chosen)
     tap.case("chart: no setting collides with a flag", no_setting_collides_with_a_flag)
-    tap.case("chart: the last release's values suffice", the_last_releases_values_suffice)
+    tap.case("chart: earlier releases' values suffice", earlier_releases_values_suffice)
     tap.case("chart: the plain files have its settings", the_plain_files_have_the_charts_settings)

@@ -19,11 +19,16 @@ SMALL = "--set resources.requests.cpu=10m,resources.requests.memory=100Mi"
 
 
 def expect_rolled(members, script, tag):
-    """Each member restarts with the image and keeps its ID, while the writer runs."""
-    processes, voters = members.processes(), members.voters()
+    """Each member runs the image and keeps its ID, while the writer runs. All restart, unless the
+    pods' template is the same, as it can be in two releases of the chart."""
+    def template():
+        return members.rig.get("statefulset", "etcd")["spec"]["template"]
+
+    before, processes, voters = template(), set(members.processes().values()), members.voters()
     seen = members.rig.paste(A, script)
     members.check()
-    expect(set(members.processes().values()) & set(processes.values()), set(), "not restarted")
+    expect(processes.intersection(members.processes().values()),
+           processes if template() == before else set(), "not restarted")
     expect(members.voters(), voters)
     for pod in members.pods:
         expect(members.rig.get("pod", pod)["spec"]["containers"][0]["image"], f"{OURS}:{tag}")

@@ -114,7 +114,7 @@ class Ledger:
                 self.forfeited.add(key)
 
     def leave_ahead(self, victims):
-        """Follows their rollback. To other programs, a member with newer data may seem behind."""
+        """Follows their rollback. To upstream, a member with newer data may seem behind."""
         for machine in set(self.machines) - set(victims):
             if not any(map(machine.is_foreign_to, victims)):
                 self.settle_rollback([machine])
@@ -163,9 +163,9 @@ class Ledger:
         self.outcasts, self.since_force, self.origin_exists = set(), set(), ORIGIN in keys
 
     def must_keep(self, machine):
-        """Returns the writes of its store, less those that another program's snapshot may take."""
+        """Returns the writes of its store, less those that upstream's snapshot may take."""
         keys, snapshots = self.ahead.get(machine, (set(), 0))
-        compared = not any(m.suffered & {"upstream", "release"} for m in self.machines)
+        compared = not any("upstream" in m.suffered for m in self.machines)
         replaced = not compared and machine.snapshots_applied() > snapshots
         return self.stored[machine] - (keys if replaced else set())
 

@@ -17,8 +17,8 @@ def callers(fleet, founder):
     """Returns the members that run on the data and list a sole founder, with their processes."""
     if founder.peers != [founder] or founder.forced:
         return []
-    return [(m, m.child) for m in fleet.members() if m.child and m.version != "release"
-            and has_data(m) and founder.peer_url in m.api(1).members()]
+    return [(m, m.child) for m in fleet.members()
+            if m.child and has_data(m) and founder.peer_url in m.api(1).members()]
 
 
 def is_unrelated(founder, witness):

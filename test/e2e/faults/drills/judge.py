@@ -46,8 +46,8 @@ def heals_itself(steps):
 
 
 def needs_no_advice(steps):
-    """Other programs have no checksums, and leave the alarm of a full disk to the operator."""
-    if not {"release", "upstream"}.intersection(story.options_of(steps)):
+    """Upstream has no checksums, and leaves the alarm of a full disk to the operator."""
+    if "upstream" not in story.options_of(steps):
         return is_correct(steps) or heals_itself(steps)
     return is_correct(steps) and all(step.verb != "fill" for step in steps)
 

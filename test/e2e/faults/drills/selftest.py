@@ -97,7 +97,8 @@ def only_mishaps_allow_advice(_folder):
             "found a b c; add d; restore a b c": True, "found a b c; restore a b c +live": True,
             "found a b c; damage b": False, "found a b c +upstream; damage b": True,
             "found a b c +rejoin; wipe b": False, "found a b c; wipe b": True,
-            "found a b c +rejoin; wipe a b": True, "found a +release; fill a": True}.items():
+            "found a b c +rejoin; wipe a b": True, "found a +upstream; fill a": True,
+            "found a +release; fill a": False}.items():
         expect(not judge.needs_no_advice(story.parse(text)), allowed, text)
 
 

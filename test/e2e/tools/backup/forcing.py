@@ -62,17 +62,13 @@ def a_replay_crosses_the_raised_revision(folder):
             "--to-revision=1000", f"--data-dir={folder}/none")
 
 
-def the_last_release_does_not_replay_it_wrongly(folder):
-    """Release 0.8.0 refuses, and later ones cross it."""
+def the_last_release_replays_across_it(folder):
     utl = os.path.join(os.path.dirname(last_release()), "etcd-utl")
     survivor, source = replayed_across(folder)
     survivor.stop()
-    done = subprocess.run([utl, "snapshot", "restore", *source, f"--data-dir={folder}/old"],
-                          capture_output=True, text=True, check=False)
-    if done.returncode == 0:
-        expect_in("right", run("etcd-utl", "get", f"{folder}/old", "branch").stdout)
-    else:
-        expect_in("are only in snapshots that were saved after it", done.stderr)
+    subprocess.run([utl, "snapshot", "restore", *source, f"--data-dir={folder}/old"],
+                   capture_output=True, check=True)
+    expect_in("right", run("etcd-utl", "get", f"{folder}/old", "branch").stdout)
 
 
 def upstream_and_the_last_release_join(folder):
@@ -134,5 +130,5 @@ def add(tap):
     add_cases(tap, "forcing",
               [a_replay_crosses_the_raised_revision, a_start_without_the_flag_finishes_it,
                two_nodes_fail_over_twice],
-              [the_last_release_does_not_replay_it_wrongly, upstream_and_the_last_release_join,
+              [the_last_release_replays_across_it, upstream_and_the_last_release_join,
                without_space_it_starts_unraised])
