@@ -97,7 +97,7 @@ def lose_two_volumes(members):
     expect(members.rig.try_blocks(A, *members.blocks(members.page.block(TWO))).returncode, 1,
            "a second run")
     expect(members.processes(), processes)
-    members.run("kubectl delete pod etcd-0")  # it must not force a new cluster again
+    members.delete_pods("etcd-0")  # it must not force a new cluster again
     members.check()
 
 

@@ -221,7 +221,7 @@ def free_the_old_data(r: Release) -> None:
     r.restore(1)
     expect(r.run("kubectl exec etcd-0 -- etcd pod delete-old-data"),
            "Deleted /var/lib/etcd/default.replaced.1\n")
-    r.run("kubectl delete pod etcd-0")
+    r.delete_pods("etcd-0")
     r.settle()
 
 
@@ -270,7 +270,8 @@ def roll_back_a_late_failure(r: Release) -> None:
     r.change(extraVolumes=[{"name": "needed", "configMap": {"name": "needed"}}],
              extraVolumeMounts=[{"name": "needed", "mountPath": "/needed"}])
     r.settle()
-    r.run(f"kubectl delete configmap needed; kubectl delete pod {' '.join(r.pods)}")
+    r.run("kubectl delete configmap needed")
+    r.delete_pods(*r.pods)
     r.eventually(f"kubectl get pod {' '.join(r.pods)}")
     r.roll_back()
     r.settle()

@@ -134,6 +134,14 @@ class Members:
         return {pod: each["status"]["containerStatuses"][0]["containerID"]
                 for pod, each in found.items()}
 
+    def delete_pods(self, *pods: str, flags: str = "") -> None:
+        """kubectl's own wait can miss the deletion, and then waits for that of the successor."""
+        uids = "-o jsonpath={..metadata.uid}"
+        old = set(self.run(f"kubectl get pod {' '.join(pods)} {uids}").split())
+        self.run(f"kubectl delete pod {' '.join(pods)} --wait=false {flags}")
+        until(lambda: old.isdisjoint(self.eventually(f"kubectl get pod {uids}").split()),
+              "the pods are gone", PATIENCE_S, pause_s=1)
+
     def lose_volumes(self, *pods):
         """Each pod is killed, and comes back with a new claim."""
         claims = " ".join(f"data-{pod}" for pod in pods)
@@ -141,8 +149,8 @@ class Members:
         self.run(f"""kubectl delete pvc {claims} --wait=false
                  for pid in $(pgrep -f '^etcd --name=({names}) .*[.]{self.namespace}[.]svc'); do
                      kill -STOP $pid
-                 done
-                 kubectl delete pod {" ".join(pods)} --grace-period 1""")
+                 done""")
+        self.delete_pods(*pods, flags="--grace-period 1")
 
     def lose_all_volumes(self) -> None:
         """Returns once every pod has refused to bootstrap a cluster."""
