@@ -29,6 +29,12 @@ def given(name: str) -> str:
     return str(path.absolute())
 
 
+def install_crds(rig: Rig) -> None:
+    """kubectl's wait fails at once if a definition has no conditions yet."""
+    rig.run(f"kubectl apply --server-side -f {given('crds')}", A)
+    rig.eventually("kubectl wait crd --all --for condition=established")
+
+
 def daemon(name: str, flags: str, variables: str = "") -> str:
     """Returns the command that starts a program of GITOPS."""
     return (f"KUBECONFIG=~/.kube/config PATH=$PATH:{given('')} {variables} setsid {name} {flags} "
@@ -92,9 +98,8 @@ class Flux(Reconciler):
     @staticmethod
     def start(rig: Rig) -> None:
         quiet = "--metrics-addr 0 --health-addr 0"
+        install_crds(rig)
         rig.run(f"""{SERVE_GIT}
-            kubectl apply --server-side -f {given("crds")}
-            kubectl wait crd --all --for condition=established --timeout 5m
             mkdir -p /var/lib/artifacts\n"""
                 + daemon("source-controller", f"{quiet} --storage-path /var/lib/artifacts "
                          "--storage-addr 127.0.0.1:9090 --storage-adv-addr 127.0.0.1:9090")
@@ -149,9 +154,8 @@ class ArgoCD(Reconciler):
             {"apiVersion": "argoproj.io/v1alpha1", "kind": "AppProject", "metadata": own("default"),
              "spec": {"sourceRepos": ["*"], "destinations": [{"server": "*", "namespace": "*"}]}})
         redis = "--redis 127.0.0.1:6379"
+        install_crds(rig)
         rig.run(f"""{SERVE_GIT}
-            kubectl apply --server-side -f {given("crds")}
-            kubectl wait crd --all --for condition=established --timeout 5m
             kubectl create namespace argocd
             {objects}"""
                 + daemon("redis-server", "--bind 127.0.0.1 --save ''")
