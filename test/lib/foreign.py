@@ -35,7 +35,8 @@ def download(packages, folder, *options):
 
 def fetch(packages, folder):
     """Uses lists of its own if the system's are missing or outdated, which needs no root."""
-    if download(packages, folder).returncode == 0:
+    # A container's apt keeps no index, and would build it again for each command.
+    if download(packages, folder, f"-oDir::Cache::pkgcache={TOP}/pkgcache.bin").returncode == 0:
         return
     os.makedirs(f"{TOP}/lists/partial", exist_ok=True)
     options = (f"-oDir::State::Lists={TOP}/lists", f"-oDir::Cache={TOP}/lists")
