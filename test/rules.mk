@@ -50,6 +50,8 @@ TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
 # Debian 12's mold is faster still, but can hang, or write a program that does not load.
 LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v ld.gold),-fuse-ld=gold)))
+# Nothing here needs the linker's plugin, and only the five programs need a build ID.
+LDFLAGS_ALL += $(if $(filter gcc-address-undefined,$(FLAVOUR)),-fno-use-linker-plugin -Xlinker --build-id=none)
 # A fixed address saves a third of that time, and a fifth of each start of such a program.
 LDFLAGS_ALL += $(if $(findstring address,$(SANITIZE)),-no-pie)
 # Such code need not be relocatable, and ASan finds what the stack protector would.
@@ -108,8 +110,11 @@ $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
 # UBSan's object-size check, but only in the test's own code: the library keeps its flags.
 CHECKS_AS_CALLS := --param=asan-instrumentation-with-call-threshold=0
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 $(CHECKS_AS_CALLS)
-# This saves another quarter. Undefined behaviour in the test's own code then fails it with SIGILL.
-$(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -fsanitize-undefined-trap-on-error
+# Without UBSan in the test's own code, it takes another third less. The tests of these modules keep
+# it, because they check inline functions. Undefined behaviour there fails them with SIGILL.
+INLINE_TESTS := test/unit/base/% test/unit/pb/%
+$(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += \
+    $(if $(filter $(INLINE_TESTS),$<),-fsanitize-undefined-trap-on-error,-fno-sanitize=undefined)
 # These modules have no long loops in the gate, and compile a third faster with more calls.
 COLD_MODULES := audit backup cli client config discovery gateway health login offline otlp preflight \
     print proxy relay sandbox server storage tls tool trace v2
@@ -316,7 +321,7 @@ SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cluster cli docs store scenario overload packaging scripts proxy)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
-CHECK_NEEDS = $(LINT_NEEDS) all docs test-programs asan-units $(PLAIN_UNITS) \
+CHECK_NEEDS = $(LINT_NEEDS) all $(B)/static/etcd-ctl $(B)/static/etcd-utl docs test-programs asan-units $(PLAIN_UNITS) \
     $(foreach s,$(CHECK_SUITES),$(call needs,$(s)))
 
 # Tests of real processes wait for three quarters of their time, so more jobs than JOBS run. The lint
@@ -330,8 +335,10 @@ check: deps
 check $(LONG_RUNS):
 	+@$(SUBMAKE) $@-now
 check-now:
-	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$(JOBS) WERROR=-Werror PROGRESS=1 DEBUG_INFO=-g1 check-build
-	@SLOW_CASES=$(CURDIR)/test/slow $(RUN) --jobs $$((2 * $(JOBS) + 1)) --case-jobs 4 \
+	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$$(($(JOBS) + 1)) WERROR=-Werror PROGRESS=1 DEBUG_INFO=-g1 \
+	    check-build
+	@SLOW_CASES=$(CURDIR)/test/slow STATIC_CTL=$(CURDIR)/$(B)/static/etcd-ctl \
+	    $(RUN) --jobs $$((2 * $(JOBS) + 1)) --case-jobs 4 \
 	    --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \

@@ -43,6 +43,15 @@ PATIENCE = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
 TOLD_BYTES = 8000  # of a value that a failure shows
 
 
+def ctl_in(programs: str) -> str:
+    """The gate replaces the ordinary etcd-ctl of Member.ctl() with the static one, which has the
+    same objects and starts in half the time."""
+    static = os.environ.get("STATIC_CTL")
+    if static and os.path.dirname(programs) == os.path.dirname(os.path.dirname(static)):
+        return static
+    return os.path.join(programs, "etcd-ctl")
+
+
 def shared(*parts):
     """A path in the golden data, or None where there is none. "spec" is in test/."""
     top = os.path.join(ROOT, "test") if parts[:1] == ("spec",) else os.environ.get("SHARED")
@@ -366,7 +375,7 @@ class Member:
     def ctl(self, *arguments, check=True, input=None, programs=None):
         """Runs etcd-ctl against this member; gives its stdout, or the whole result with check=False."""
         patience = PATIENCE if check else ()
-        done = subprocess.run([os.path.join(programs or BIN, "etcd-ctl"), "--endpoints",
+        done = subprocess.run([ctl_in(programs or BIN), "--endpoints",
                                self.endpoint, *patience, *arguments],
                               capture_output=True, text=True, input=input, timeout=2 * DEADLINE_S)
         if not check:
