@@ -110,9 +110,9 @@ $(UNIT_C:%.c=$(B)/%.o): CFLAGS_ALL += -Itest/lib
 # UBSan's object-size check, but only in the test's own code: the library keeps its flags.
 CHECKS_AS_CALLS := --param=asan-instrumentation-with-call-threshold=0
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 $(CHECKS_AS_CALLS)
-# Without UBSan in the test's own code, it takes another third less. The tests of these modules keep
-# it, because they check inline functions. Undefined behaviour there fails them with SIGILL.
-INLINE_TESTS := test/unit/base/% test/unit/pb/%
+# Leaving UBSan out of the test's own code saves more. The tests of these modules keep it, because
+# they check inline functions. Undefined behaviour there fails them with SIGILL.
+INLINE_TESTS := test/unit/base/% test/unit/os/% test/unit/pb/%
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += \
     $(if $(filter $(INLINE_TESTS),$<),-fsanitize-undefined-trap-on-error,-fno-sanitize=undefined)
 # These modules have no long loops in the gate, and compile a third faster with more calls.
@@ -321,7 +321,9 @@ SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cluster cli docs store scenario overload packaging scripts proxy)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
-CHECK_NEEDS = $(LINT_NEEDS) all $(B)/static/etcd-ctl $(B)/static/etcd-utl docs test-programs asan-units $(PLAIN_UNITS) \
+# Member.ctl() runs the static etcd-ctl, which verifies a backup with the etcd-utl beside it.
+CHECK_NEEDS = $(LINT_NEEDS) all docs test-programs asan-units $(PLAIN_UNITS) \
+    $(B)/static/etcd-ctl $(B)/static/etcd-utl \
     $(foreach s,$(CHECK_SUITES),$(call needs,$(s)))
 
 # Tests of real processes wait for three quarters of their time, so more jobs than JOBS run. The lint

@@ -44,8 +44,8 @@ TOLD_BYTES = 8000  # of a value that a failure shows
 
 
 def ctl_in(programs: str) -> str:
-    """The gate replaces the ordinary etcd-ctl of Member.ctl() with the static one, which has the
-    same objects and starts in half the time."""
+    """Returns the etcd-ctl for Member.ctl(). The gate replaces the ordinary one with the static
+    one, which has the same objects and starts in half the time."""
     static = os.environ.get("STATIC_CTL")
     if static and os.path.dirname(programs) == os.path.dirname(os.path.dirname(static)):
         return static

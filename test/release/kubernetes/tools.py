@@ -30,7 +30,7 @@ def given(name: str) -> str:
 
 
 def install_crds(rig: Rig) -> None:
-    """kubectl's wait fails at once if a definition has no conditions yet."""
+    """Returns once they are established. kubectl's wait fails if one has no conditions yet."""
     rig.run(f"kubectl apply --server-side -f {given('crds')}", A)
     rig.eventually("kubectl wait crd --all --for condition=established")
 
