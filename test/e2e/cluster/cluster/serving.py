@@ -138,6 +138,7 @@ def a_stopping_leader_hands_over(folder):
     texts = (f"[term {term}] received MsgTimeoutNow", f"became leader at term {term + 1}")
     until(lambda: any(all(text in m.log() for text in texts) for m in cluster.others(old)),
           "a member takes over in the next term")
+    cluster.kill()  # in an orderly stop, the leader could wait a whole election timeout
 
 
 def a_stop_without_a_leader_ends_renewals_at_once(folder):
