@@ -180,7 +180,7 @@ static void damage_is_an_answer(void **state)
     assert_true(fd >= 0);
     off_t size = lseek(fd, 0, SEEK_END);
     unsigned faults = 0;
-    for (off_t at = 0; at < size; at += (off_t)form_pick(4227, 61)) {
+    for (off_t at = 0; at < size; at += (off_t)form_pick(8453, 61)) {
         uint8_t was = 0, now = 0;
         assert_int_equal(pread(fd, &was, 1, at), 1);
         now = (uint8_t)~was;

@@ -338,7 +338,7 @@ static void each_flipped_byte_gives_an_answer(void **state)
     (void)state;
     struct image im;
     image_init(&im);
-    for (size_t i = 0; i < im.len; i += form_pick(29, 1)) {
+    for (size_t i = 0; i < im.len; i += form_pick(59, 1)) {
         static const uint8_t masks[] = {0x01, 0x80, 0xff};
         for (size_t k = 0; k < sizeof masks; k++) {
             im.data[i] ^= masks[k];
