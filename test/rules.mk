@@ -115,6 +115,8 @@ $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += -O0 $(CHECKS_AS_CAL
 INLINE_TESTS := test/unit/base/% test/unit/os/% test/unit/pb/%
 $(UNIT_C:%.c=build/gcc-address-undefined/%.o): CFLAGS_ALL += \
     $(if $(filter $(INLINE_TESTS),$<),-fsanitize-undefined-trap-on-error,-fno-sanitize=undefined)
+# The ordinary build checks these sources for warnings, except the few lines only for sanitizers.
+$(foreach d,cmd libcore,build/gcc-address-undefined/$(d)/%.o): CFLAGS_ALL += -w -ftrack-macro-expansion=0
 # These modules have no long loops in the gate, and compile a third faster with more calls.
 COLD_MODULES := audit backup cli client config discovery gateway health login offline otlp preflight \
     print proxy relay sandbox server storage tls tool trace v2
@@ -321,9 +323,9 @@ SHORT_SUITES := $(filter-out $(LONG_ONLY),$(SUITES))
 SLOW_SUITES := $(filter $(SHORT_SUITES),cluster cli docs store scenario overload packaging scripts proxy)
 CHECK_SUITES := $(SLOW_SUITES) $(filter-out $(SLOW_SUITES),$(SHORT_SUITES))
 
-# Member.ctl() runs the static etcd-ctl, which verifies a backup with the etcd-utl beside it.
+# harness.quick() chooses static programs. etcd-ctl verifies a backup with the etcd-utl beside it.
 CHECK_NEEDS = $(LINT_NEEDS) all docs test-programs asan-units $(PLAIN_UNITS) \
-    $(B)/static/etcd-ctl $(B)/static/etcd-utl \
+    $(addprefix $(B)/static/etcd-,server ctl utl) \
     $(foreach s,$(CHECK_SUITES),$(call needs,$(s)))
 
 # Tests of real processes wait for three quarters of their time, so more jobs than JOBS run. The lint
@@ -339,8 +341,8 @@ check $(LONG_RUNS):
 check-now:
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$$(($(JOBS) + 1)) WERROR=-Werror PROGRESS=1 DEBUG_INFO=-g1 \
 	    check-build
-	@SLOW_CASES=$(CURDIR)/test/slow STATIC_CTL=$(CURDIR)/$(B)/static/etcd-ctl \
-	    $(RUN) --jobs $$((2 * $(JOBS) + 1)) --case-jobs 4 \
+	@SLOW_CASES=$(CURDIR)/test/slow STATIC_BIN=$(CURDIR)/$(B)/static \
+	    $(RUN) --jobs $$((2 * $(JOBS) + 2)) --case-jobs 4 \
 	    --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \

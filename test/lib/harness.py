@@ -43,13 +43,12 @@ PATIENCE = (f"--command-timeout={DEADLINE_S}s", f"--dial-timeout={DEADLINE_S}s")
 TOLD_BYTES = 8000  # of a value that a failure shows
 
 
-def ctl_in(programs: str) -> str:
-    """Returns the etcd-ctl for Member.ctl(). The gate replaces the ordinary one with the static
-    one, which has the same objects and starts in half the time."""
-    static = os.environ.get("STATIC_CTL")
-    if static and os.path.dirname(programs) == os.path.dirname(os.path.dirname(static)):
-        return static
-    return os.path.join(programs, "etcd-ctl")
+def quick(programs: str, name: str) -> str:
+    """Returns the path of a program in `programs`. The gate replaces an ordinary one with the
+    static one, which has the same objects and starts in half the time, but ignores LD_PRELOAD."""
+    static = os.environ.get("STATIC_BIN")
+    is_replaced = static and os.path.dirname(programs) == os.path.dirname(static)
+    return os.path.join(static if is_replaced else programs, name)
 
 
 def shared(*parts):
@@ -375,7 +374,7 @@ class Member:
     def ctl(self, *arguments, check=True, input=None, programs=None):
         """Runs etcd-ctl against this member; gives its stdout, or the whole result with check=False."""
         patience = PATIENCE if check else ()
-        done = subprocess.run([ctl_in(programs or BIN), "--endpoints",
+        done = subprocess.run([quick(programs or BIN, "etcd-ctl"), "--endpoints",
                                self.endpoint, *patience, *arguments],
                               capture_output=True, text=True, input=input, timeout=2 * DEADLINE_S)
         if not check:

@@ -68,7 +68,7 @@ def helm(*words):
 def all_objects(*values: str, chart: str = CHART) -> list[dict]:
     done = helm("template", "etcd", chart, "--namespace=default", NEEDED, *values)
     expect(done.returncode, 0, done.stderr)
-    return [each for each in yaml.safe_load_all(done.stdout) if each]
+    return [each for each in yaml.load_all(done.stdout, yaml.CSafeLoader) if each]
 
 
 def rendered(*values, chart=CHART):

@@ -24,7 +24,7 @@ import threading
 import time
 import urllib.request
 
-from harness import LONG, ROOT
+from harness import LONG, ROOT, quick
 from raw import fields
 from ports import free_port
 from sanitizers import inherited
@@ -179,9 +179,9 @@ class World:
         known = lambda m: self.values[m.group(1).decode()].encode() if m.group(1).decode() in self.values else m.group(0)
         return NAME.sub(known, text)
 
-    def spawn(self, tool, arguments, log):
+    def spawn(self, program, arguments, log):
         with open(os.path.join(self.dir, log), "ab") as output:
-            child = subprocess.Popen([os.path.join(BIN, TOOLS[tool]), *arguments], stdout=output, stderr=output,
+            child = subprocess.Popen([program, *arguments], stdout=output, stderr=output,
                                      stdin=subprocess.DEVNULL, cwd=self.dir,
                                      env=dict(inherited(), PATH=os.environ["PATH"], HOME=self.dir))
         self.children.append(child)
@@ -230,7 +230,7 @@ class World:
         return good
 
     def spawn_server(self, key):
-        child = self.spawn("server", self.servers[key], f"log{key}")
+        child = self.spawn(quick(BIN, TOOLS["server"]), self.servers[key], f"log{key}")
         self.values["pid" + key] = str(child.pid)
         return child
 
@@ -260,7 +260,7 @@ class World:
         self.end(next(child for child in self.children if child.pid == pid))
 
     def ctl(self, key, *arguments):
-        return subprocess.run([os.path.join(BIN, TOOLS["ctl"]), f"--endpoints={self.url(key)}",
+        return subprocess.run([quick(BIN, TOOLS["ctl"]), f"--endpoints={self.url(key)}",
                                "--command-timeout=60s",
                                "--insecure-skip-tls-verify", *arguments],
                               capture_output=True, env=inherited(), check=True).stdout
@@ -508,7 +508,8 @@ def check(world, case, block):
 def in_background(world, block):
     _, tool, *arguments = block.command.split(" ")
     host, port = world.fill(block.tool).decode().rsplit(":", 1)
-    world.spawn(tool, [world.fill(decode(word)) for word in arguments], "background")
+    world.spawn(os.path.join(BIN, TOOLS[tool]), [world.fill(decode(word)) for word in arguments],
+                "background")
     end = time.monotonic() + SERVER_SECONDS_MAX
     while time.monotonic() < end:
         try:
