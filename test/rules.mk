@@ -50,12 +50,12 @@ TEST_LIBS := $(shell $(PKG_CONFIG) --libs cmocka json-c 2>/dev/null)
 # The gate links over 200 programs with the sanitizers' libraries, which takes GNU ld three minutes.
 # Debian 12's mold is faster still, but can hang, or write a program that does not load.
 LDFLAGS_ALL += $(if $(SANITIZE),$(if $(CROSS),,$(if $(shell command -v ld.gold),-fuse-ld=gold)))
-# Nothing here needs the linker's plugin, and only the five programs need a build ID.
-LDFLAGS_ALL += $(if $(filter gcc-address-undefined,$(FLAVOUR)),-fno-use-linker-plugin -Xlinker --build-id=none)
 # A fixed address saves a third of that time, and a fifth of each start of such a program.
 LDFLAGS_ALL += $(if $(findstring address,$(SANITIZE)),-no-pie)
 # Such code need not be relocatable, and ASan finds what the stack protector would.
 CFLAGS_ALL += $(if $(findstring address,$(SANITIZE)),-fno-pie -fno-stack-protector)
+# Nothing here needs the linker's plugin, and only the five programs need a build ID.
+LDFLAGS_ALL += $(if $(filter gcc-address-undefined,$(FLAVOUR)),-fno-use-linker-plugin -Xlinker --build-id=none)
 export PYTHONPATH := $(CURDIR)/test/lib
 SUBMAKE = $(MAKE) --no-print-directory
 SUITE_ENV = BIN=$(CURDIR)/$(B)/bin BUILD=$(CURDIR)/$(B)
