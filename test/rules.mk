@@ -342,7 +342,7 @@ check-now:
 	+@$(TIMED_BUILD) $(SUBMAKE) -k -j$$(($(JOBS) + 1)) WERROR=-Werror PROGRESS=1 DEBUG_INFO=-g1 \
 	    check-build
 	@SLOW_CASES=$(CURDIR)/test/slow STATIC_BIN=$(CURDIR)/$(B)/static \
-	    $(RUN) --jobs $$((2 * $(JOBS) + 2)) --case-jobs 4 \
+	    $(RUN) --jobs $$((2 * $(JOBS) + 1)) --case-jobs 4 \
 	    --gate --kinds 'plain timing' --background lint \
 	    --build '$(LATE_BUILD)' --late '$(LATE_SUITES)' \
 	    $(if $(HAS_GOLDEN),,--not-run "golden=$(NO_GOLDEN)") \
